@@ -2,6 +2,7 @@
 
 mod start;
 
+use std::ops::Range;
 use std::path::PathBuf;
 
 use clap::{Args, ValueEnum};
@@ -9,6 +10,7 @@ use jangbu_client::Isolation;
 use jangbu_formats::write::template::Template;
 use jangbu_terminal::timestamp::Timestamp;
 
+use self::start::End;
 pub use self::start::Start;
 use super::Brokers;
 use crate::RegistryArgs;
@@ -17,6 +19,9 @@ const CONSUME_EXAMPLES: &str = "\
 Without --follow, the command stops at the end offsets the topic had when it started. It leaves out aborted
 records, and stops with a note where a transaction is still open after a second. An export without --resume then exits
 with 1.
+
+--timestamp and --until select records by their own timestamps. Those can be out of order, so the topic is read to its end.
+As in kcat and rpk, --offset @TIME is only a start position, after which older records are read too.
 
 If retention has deleted records before a group, an export or a read got to them, the command continues at the earliest
 offset and exits with 1.
@@ -58,6 +63,8 @@ Template placeholders (as in kcat -f):
 Examples:
   jangbu consume flights --last 5
   jangbu consume flights --timestamp 1h --follow
+  jangbu consume flights --timestamp 2026-01-30 --until 2026-01-31
+  jangbu consume flights --partition 0 --offset 1000 --until-offset 2000
   jangbu consume flights --from-beginning --count 10
   jangbu consume flights --from-beginning --isolation read-uncommitted
   jangbu consume flights --follow --format key-value
@@ -81,17 +88,26 @@ pub struct ConsumeArgs {
     /// Start at the earliest offset [default: start at the end]
     #[arg(long, group = "start")]
     pub from_beginning: bool,
-    /// Start at this offset in each partition. As in kcat and rpk, -N is --last N, and beginning, end and @TIME work too
+    /// Start at this offset in each partition. As in kcat and rpk, -N is --last N, and beginning, end, @TIME, 2:4 and @TIME:TIME work too
     #[arg(long, short = 'o', group = "start", allow_hyphen_values = true)]
     offset: Option<start::Offsets>,
     /// Start with the last N records of each partition. --where filters those records
     #[arg(long, alias = "tail", group = "start", value_name = "N")]
     last: Option<u64>,
-    /// Start at this time: how long ago (1h), a date (2026-01-31, at 00:00 UTC),
+    /// Read only records whose timestamp is this time or later: how long ago (1h), a date (2026-01-31, at 00:00 UTC),
     /// 2026-01-31T12:00:00Z, or milliseconds since the Unix epoch
     #[arg(long, group = "start", value_name = "TIME")]
     #[arg(value_parser = crate::values::time, allow_hyphen_values = true)]
     timestamp: Option<Timestamp>,
+    /// Read only records whose timestamp is before this time. Without a start, read from the
+    /// earliest offset
+    #[arg(long, value_name = "TIME", conflicts_with_all = ["follow", "group", "last"])]
+    #[arg(value_parser = crate::values::time, allow_hyphen_values = true)]
+    until: Option<Timestamp>,
+    /// Stop before this offset in each partition. Without a start or a group, read from the earliest offset
+    #[arg(long, value_name = "OFFSET", conflicts_with_all = ["follow", "share"])]
+    #[arg(value_parser = clap::value_parser!(i64).range(0..))]
+    until_offset: Option<i64>,
     /// Consume only these partitions; comma-separated or repeated [default: all]
     #[arg(long = "partition", short = 'p', alias = "partitions", value_delimiter = ',')]
     #[arg(value_parser = clap::value_parser!(i32).range(0..))]
@@ -178,17 +194,61 @@ pub struct ConsumeArgs {
 }
 
 impl ConsumeArgs {
-    /// Whether the flags ask both to stop at the end and to go on.
-    pub(crate) fn stops_and_follows(&self) -> bool {
-        self.follow && self.offset.is_some_and(|offsets| offsets.stops)
+    /// A contradiction between the start and the end that clap cannot see.
+    pub(crate) fn conflict(&self) -> Option<&'static str> {
+        let end = self.offset.and_then(|offsets| offsets.end);
+        let has_flag = self.until.is_some() || self.until_offset.is_some();
+        Some(match (self.start(), self.times(), self.end_offset()) {
+            _ if self.follow && end.is_some() => {
+                "an --offset with `:` stops at the end that it names, and cannot be used with --follow"
+            }
+            _ if has_flag && end.is_some_and(|end| end != End::Current) => {
+                "--offset names an end already; omit --until and --until-offset"
+            }
+            (Some(Start::Last(_)), Some(_), _) => {
+                "the last records are counted by offset, so they cannot have an end time; use --timestamp or --until-offset"
+            }
+            (_, Some(times), _) if times.is_empty() => "the end time must be after the start time",
+            (Some(Start::Offset(start)), _, Some(end)) if end < start => {
+                "the end offset must not be below the start offset"
+            }
+            _ => return None,
+        })
     }
 
-    /// The start that a flag names.
+    /// The start that a flag names, or that an end implies.
     pub fn start(&self) -> Option<Start> {
+        let has_end = self.until.is_some() || self.until_offset.is_some();
+        let continues = self.resume || self.group.is_some();
         (self.offset.map(|offsets| offsets.start))
             .or(self.last.map(Start::Last))
             .or(self.timestamp.map(Start::Time))
-            .or(self.from_beginning.then_some(Start::Beginning))
+            .or((self.from_beginning || has_end && !continues).then_some(Start::Beginning))
+    }
+
+    /// The offset before which each partition stops, if a flag names one.
+    pub fn end_offset(&self) -> Option<i64> {
+        match self.offset.and_then(|offsets| offsets.end) {
+            Some(End::Offset(offset)) => Some(offset),
+            _ => self.until_offset,
+        }
+    }
+
+    /// The timestamp from which records are left out, if a flag names one.
+    pub fn end_time(&self) -> Option<Timestamp> {
+        match self.offset.and_then(|offsets| offsets.end) {
+            Some(End::Time(time)) => Some(time),
+            _ => self.until,
+        }
+    }
+
+    /// The timestamps of the wanted records, if the flags limit them. Without an end, `--offset @TIME` is only a position.
+    pub fn times(&self) -> Option<Range<i64>> {
+        match (self.start(), self.end_time()) {
+            (Some(Start::Time(start)), Some(end)) => Some(start.0..end.0),
+            (_, Some(end)) => Some(i64::MIN..end.0),
+            (_, None) => self.timestamp.map(|start| start.0..i64::MAX),
+        }
     }
 }
 

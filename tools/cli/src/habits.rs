@@ -10,7 +10,7 @@ use clap::error::{ContextKind, ContextValue, ErrorKind};
 use crate::{Cli, Command, overwrite};
 
 /// A word that the command line must have (or none), the words that clap refuses there, and the advice.
-const TIPS: [(&str, &[&str], &str); 24] = [
+const TIPS: [(&str, &[&str], &str); 26] = [
     ("", &["-C", "-G"], "to consume, run `jangbu consume TOPIC`"),
     ("", &["-P"], "to produce, run `jangbu produce TOPIC`"),
     ("", &["-L"], "for metadata, run `jangbu cluster status` and `jangbu topic list`"),
@@ -33,6 +33,16 @@ const TIPS: [(&str, &[&str], &str); 24] = [
         "consume",
         &["--offset --group", "--group --offset"],
         "a group continues at its committed offsets, and --from-beginning sets the start without one; to move it, run `jangbu group reset`",
+    ),
+    (
+        "consume",
+        &["--until --group", "--group --until"],
+        "a group would commit past the records that a time range leaves out; use --until-offset, or omit --group",
+    ),
+    (
+        "consume",
+        &["--until --follow", "--follow --until"],
+        "a later record can have an earlier timestamp, so a time range would never end; omit --follow",
     ),
     ("consume", &["--format"], "for a template, use -f"),
     ("create", &["-1"], "omit the flag for the broker's default"),
@@ -68,10 +78,8 @@ pub fn parse() -> Cli {
 
 fn try_parse(mut words: Vec<OsString>) -> Result<Cli, clap::Error> {
     let mut error = match overwrite::parse(&words) {
-        Ok(Cli { command: Command::Consume(args), .. }) if args.stops_and_follows() => {
-            let text =
-                "an --offset with `:end` stops at the end, and cannot be used with --follow\n";
-            return Err(clap::Error::raw(ErrorKind::ArgumentConflict, text));
+        Ok(Cli { command: Command::Consume(args), .. }) if let Some(text) = args.conflict() => {
+            return Err(clap::Error::raw(ErrorKind::ArgumentConflict, format!("{text}\n")));
         }
         Ok(cli) => return Ok(cli),
         Err(error) => error,

@@ -26,7 +26,7 @@ use jangbu_terminal::{incomplete, output, stop};
 use decode::{Decoder, Outcome};
 use export::Export;
 use print::Printer;
-use spans::{AllGaps, Spans, spans};
+use spans::{Spans, spans};
 
 /// How long one look for new records takes; the loop goes on anyway.
 const POLL: Duration = Duration::from_secs(1);
@@ -45,17 +45,17 @@ enum Out {
 impl Out {
     /// A file that is gone on with says where `spans` begin.
     async fn open(
+        client: &Client,
         args: &ConsumeArgs,
         topic: &Topic,
         json: bool,
         decoder: &mut Decoder,
         spans: &mut Spans,
-        gaps: &AllGaps,
     ) -> anyhow::Result<Self> {
         Ok(match &args.to {
             Some(to) => {
                 decoder.never_hint();
-                let mut export = Export::open(args, topic, to, json, spans, gaps)?;
+                let mut export = Export::open(client, args, topic, to, json, spans).await?;
                 export.prepare(decoder).await;
                 Self::File(Box::new(export))
             }
@@ -73,6 +73,15 @@ impl Out {
             Self::Print(printer) => Ok(printer.print(received, &decoded)?),
             Self::File(export) => export.write(received, decoded, decoder).await,
         }
+    }
+
+    /// Whether a record's own timestamp is in the time range, if there is one. A resumed export keeps that of its first run.
+    fn wants(&self, args: &ConsumeArgs, received: &Received) -> bool {
+        let times = match self {
+            Self::Print(_) => args.times(),
+            Self::File(export) => export.times(),
+        };
+        times.is_none_or(|times| times.contains(&received.record.timestamp_ms.unwrap_or(-1)))
     }
 
     /// Lets others see what was written, where that is cheap or due.
@@ -102,6 +111,8 @@ struct Run<'a> {
     decoder: Decoder,
     progress: Option<Progress>,
     printed: u64,
+    /// The records that were read, including those outside the time range.
+    scanned: u64,
     json: bool,
 }
 
@@ -149,7 +160,7 @@ async fn execute(args: &ConsumeArgs, json: bool) -> anyhow::Result<()> {
     }
     let topic = client.topic(&args.topic).await?;
     let (mut spans, gaps) = spans(&client, args, &topic, json).await?;
-    let mut out = Out::open(args, &topic, json, &mut decoder, &mut spans, &gaps).await?;
+    let mut out = Out::open(&client, args, &topic, json, &mut decoder, &mut spans).await?;
     let ahead = |(partition, span): (&i32, &Range<i64>)| gaps[partition].records(span.clone());
     let left: u64 = spans.iter().map(ahead).sum();
     if left == 0 && !args.follow {
@@ -163,7 +174,8 @@ async fn execute(args: &ConsumeArgs, json: bool) -> anyhow::Result<()> {
             consumer.assign(&args.topic, *partition, span.start);
         }
     }
-    let total = if args.follow { 0 } else { args.count.map_or(left, |count| count.min(left)) };
+    let count = args.count.filter(|_| args.end_time().is_none());
+    let total = if args.follow { 0 } else { count.map_or(left, |count| count.min(left)) };
     let ends = spans.into_iter().map(|(partition, span)| (partition, span.end));
     let mut run = Run {
         args,
@@ -175,6 +187,7 @@ async fn execute(args: &ConsumeArgs, json: bool) -> anyhow::Result<()> {
         progress: (!args.quiet && (args.to.is_some() || output_is_file()))
             .then(|| Progress::new(total, Unit::Records)),
         printed: 0,
+        scanned: 0,
         json,
     };
     let done = tokio::select! {
@@ -186,10 +199,13 @@ async fn execute(args: &ConsumeArgs, json: bool) -> anyhow::Result<()> {
     if let Some(progress) = &mut run.progress {
         if !args.follow && run.ends.is_empty() {
             // The total counted offsets, which include markers and aborted or compacted records.
-            progress.set_total(run.printed);
+            progress.set_total(run.scanned);
         }
-        progress.show(run.printed, run.printed);
+        progress.show(run.scanned, run.printed);
         progress.finish();
+    }
+    if done.is_ok() && run.printed == 0 && args.end_time().is_some() {
+        note(args, "no records in the time range");
     }
     done.and(run.decoder.finish())
 }
@@ -197,6 +213,7 @@ async fn execute(args: &ConsumeArgs, json: bool) -> anyhow::Result<()> {
 fn nothing_to_read(args: &ConsumeArgs) -> &'static str {
     match args.start() {
         _ if args.resume => "no new records",
+        _ if args.end_time().is_some() || args.end_offset().is_some() => "no records in the range",
         Some(Start::Beginning | Start::Last(_)) => "no records to consume",
         _ => NOTHING_AFTER_START,
     }
@@ -268,7 +285,7 @@ impl Run<'_> {
                 last_look = Instant::now();
             }
             if let Some(progress) = self.progress.as_mut().filter(|progress| progress.is_due()) {
-                progress.show(self.printed, self.printed);
+                progress.show(self.scanned, self.printed);
             }
         }
     }
@@ -316,8 +333,9 @@ impl Run<'_> {
 
     async fn print(&mut self, received: &Received, value: Option<Outcome>) -> anyhow::Result<()> {
         let end = self.ends.get(&received.partition);
-        let is_wanted = self.args.follow || end.is_some_and(|end| received.offset < *end);
-        if is_wanted {
+        let is_before_end = self.args.follow || end.is_some_and(|end| received.offset < *end);
+        self.scanned += u64::from(is_before_end);
+        if is_before_end && self.out.wants(self.args, received) {
             let decoded = self.decoder.decode_rest(received, value).await?;
             self.out.write(received, decoded, &self.decoder).await?;
             self.printed += 1;

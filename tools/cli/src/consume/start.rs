@@ -1,7 +1,8 @@
-//! Where `jangbu consume` starts, and the spellings of `--offset` in kcat and rpk.
+//! Where `jangbu consume` starts and stops, and the spellings of `--offset` in kcat and rpk.
 
 use std::str::FromStr;
 
+use jangbu_base::config::parse_duration_ms;
 use jangbu_terminal::timestamp::Timestamp;
 
 use crate::values::time;
@@ -20,47 +21,78 @@ pub enum Start {
     Time(Timestamp),
 }
 
+/// Where rpk's `START:END` stops.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum End {
+    /// At the end that the partition has now, which is the default here.
+    Current,
+    Offset(i64),
+    Time(Timestamp),
+}
+
 /// The value of `--offset`.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Offsets {
     pub(super) start: Start,
-    /// Whether it has rpk's `:end`.
-    pub(super) stops: bool,
+    pub(super) end: Option<End>,
 }
 
 impl FromStr for Offsets {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        Ok(Self { start: text.parse()?, stops: text.ends_with(":end") })
+        let range = |(at, _)| {
+            let (start, end) = (&text[..at], &text[at + 1..]);
+            let is_timed = start.starts_with('@');
+            let start =
+                if matches!(start, "" | "@") { Start::Beginning } else { start.parse().ok()? };
+            Some(Self { start, end: Some(End::parse(end, start, is_timed)?) })
+        };
+        // A time has colons of its own.
+        let whole = text.parse().map(|start| Self { start, end: None });
+        whole.or_else(|error| text.match_indices(':').find_map(range).ok_or(error))
     }
+}
+
+impl End {
+    fn parse(text: &str, start: Start, is_timed: bool) -> Option<Self> {
+        match (text, start, parse_duration_ms(text)) {
+            ("end", ..) => Some(Self::Current),
+            _ if !is_timed => text.parse().ok().filter(|offset| *offset >= 0).map(Self::Offset),
+            // As in rpk, a duration without a minus counts from the start.
+            (_, Start::Time(start), Ok(ms)) => {
+                Some(Self::Time(Timestamp(start.0.saturating_add_unsigned(ms))))
+            }
+            _ => time_or_seconds(text).ok().map(Self::Time),
+        }
+    }
+}
+
+fn time_or_seconds(text: &str) -> Result<Timestamp, String> {
+    let is_seconds = text.len() == SECONDS_DIGITS && text.parse::<u64>().is_ok();
+    if is_seconds { time(&format!("{text}000")) } else { time(text) }
 }
 
 impl FromStr for Start {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        // rpk's way to stop at the current end, which is the default here.
-        let start =
-            if text == ":end" { "start" } else { text.strip_suffix(":end").unwrap_or(text) };
-        if let Ok(offset) = start.parse::<i64>() {
+        if let Ok(offset) = text.parse::<i64>() {
             return Ok(if offset < 0 {
                 Self::Last(offset.unsigned_abs())
             } else {
                 Self::Offset(offset)
             });
         }
-        match (start, start.split_once('@')) {
+        match (text, text.split_once('@')) {
             ("beginning" | "start" | "oldest" | "earliest", _) => Ok(Self::Beginning),
             ("end" | "newest" | "latest", _) => Ok(Self::End),
             ("stored", _) => Err("to continue from committed offsets, use --group".into()),
-            (_, Some(("", at))) if at.len() == SECONDS_DIGITS && at.parse::<u64>().is_ok() => {
-                time(&format!("{at}000")).map(Self::Time)
-            }
-            (_, Some(("" | "s", at))) => time(at).map(Self::Time),
+            (_, Some(("", at))) => time_or_seconds(at).map(Self::Time),
+            (_, Some(("s", at))) => time(at).map(Self::Time),
+            (_, Some(("e", _))) => Err("for an end time, use --until".into()),
             _ => Err(
-                "expected an offset, -N for the last N records, beginning, end or @TIME; to stop early, use --count"
-                    .into(),
+                "expected an offset, -N for the last N records, beginning, end, @TIME, or a range such as 2:4".into(),
             ),
         }
     }
@@ -84,10 +116,26 @@ mod tests {
             ("@1769860800", noon),
             ("@2026-01-31T12:00:00Z:end", noon),
         ] {
-            assert_eq!(text.parse(), Ok(start), "{text}");
+            assert_eq!(text.parse().map(|it: Offsets| it.start), Ok(start), "{text}");
         }
-        for wrong in ["", "stored", "2:4", "e@1769860800000", "@", "@-1h:-30m"] {
-            assert!(wrong.parse::<Start>().is_err(), "{wrong}");
+        for wrong in ["", "stored", "2:", "2:-1", "2:4:6", "e@1769860800000", "@", "@-1h:soon"] {
+            assert!(wrong.parse::<Offsets>().is_err(), "{wrong}");
+        }
+    }
+
+    #[test]
+    fn ranges_are_read_as_in_rpk() {
+        let noon = Start::Time(Timestamp(1_769_860_800_000));
+        let one = End::Time(Timestamp(1_769_864_400_000));
+        for (text, start, end) in [
+            ("2:4", Start::Offset(2), End::Offset(4)),
+            (":4", Start::Beginning, End::Offset(4)),
+            ("@2026-01-31T12:00:00Z:2026-01-31T14:00:00+01:00", noon, one),
+            ("@1769860800:1769864400", noon, one),
+            ("@1769860800000:1h", noon, one),
+            ("@:1769864400000", Start::Beginning, one),
+        ] {
+            assert_eq!(text.parse(), Ok(Offsets { start, end: Some(end) }), "{text}");
         }
     }
 }

@@ -8,25 +8,29 @@
 //!   wanted.
 //! - One run at a time writes a file: it holds a lock on it.
 
+mod restored;
+
 use std::collections::BTreeMap;
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{ErrorKind, Write};
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
 use jangbu_cli::{ConsumeArgs, IsolationLevel};
-use jangbu_client::{Received, Topic};
+use jangbu_client::{Client, Received, Topic};
 use jangbu_formats::write::decoded::Decoded;
 use jangbu_formats::write::table::{Field, Sink, Table};
 use jangbu_formats::write::text::{self, Style, Text};
 use jangbu_formats::write::{Parts, check_parquet, rename};
 use jangbu_terminal::explain::BadUsage;
+use jangbu_terminal::timestamp::Timestamp;
 use serde::{Deserialize, Serialize};
 
+use self::restored::Witness;
 use super::Spans;
 use super::decode::Decoder;
-use super::spans::AllGaps;
 
 /// Time between two ends that are kept, while records come.
 const KEEP: Duration = Duration::from_secs(5);
@@ -48,6 +52,12 @@ struct Kept {
     /// The offset at which the export began, for the partitions where that is not 0.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     first: BTreeMap<i32, i64>,
+    /// The last record that was written, by partition. Release 0.5.0 has none.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    last: BTreeMap<i32, Witness>,
+    /// The time range, if records outside one are left out.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    times: Option<Range<i64>>,
     /// Whether the records are decoded.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     decoded: bool,
@@ -113,26 +123,11 @@ impl Kept {
     /// Whether a file may be gone on with.
     ///
     /// # Errors
-    /// When it has records of another topic.
-    fn check(
-        &self,
-        args: &ConsumeArgs,
-        topic: &Topic,
-        to: &Path,
-        gaps: &AllGaps,
-    ) -> anyhow::Result<()> {
+    /// When it has records of another topic, or other flags have selected them.
+    fn check(&self, args: &ConsumeArgs, to: &Path) -> anyhow::Result<()> {
         let (to, known) = (to.display(), &self.topic);
         if *known != args.topic {
             bail!("{to} contains records from topic {known}; export to another file");
-        }
-        // A restored topic has a new id, and continues above every offset that it had.
-        let is_restored = gaps
-            .iter()
-            .all(|(partition, gaps)| self.next.get(partition).copied().unwrap_or(0) < gaps.end());
-        if self.id.is_some() && self.id != topic.id() && (gaps.is_empty() || !is_restored) {
-            bail!(
-                "{to} contains records from a deleted topic named {known}; export the new topic to another file"
-            );
         }
         if self.filtered {
             bail!("{to} was exported with --where and cannot be resumed; export to another file");
@@ -153,6 +148,32 @@ impl Kept {
         Ok(())
     }
 
+    /// Settles the time range. The export has passed over the records outside its own, so it cannot take a wider one. Without an
+    /// end time, a later start is ignored, because `--timestamp 1h` is later in each run.
+    ///
+    /// # Errors
+    /// If the flags ask for another range.
+    fn limit(&mut self, args: &ConsumeArgs, to: &Path, has_records: bool) -> anyhow::Result<()> {
+        const ALL: Range<i64> = i64::MIN..i64::MAX;
+        let (own, asked) = (self.times.clone().unwrap_or(ALL), args.times().unwrap_or(ALL));
+        let is_open = own.end == ALL.end && asked.end == ALL.end;
+        if own == asked || is_open && (args.start().is_none() || own.start < asked.start) {
+            return Ok(());
+        }
+        if is_open && !has_records {
+            self.times = args.times();
+            return Ok(());
+        }
+        let bounds = [("--timestamp", own.start), ("--until", own.end)].into_iter();
+        let named = bounds.filter(|(_, ms)| ![ALL.start, ALL.end].contains(ms));
+        let flags: Vec<_> = named.map(|(flag, ms)| format!("{flag} {}", Timestamp(ms))).collect();
+        let flags = if flags.is_empty() { "no time range".to_owned() } else { flags.join(" ") };
+        bail!(
+            "{} was exported with {flags}; resume it with the same range, or export to another file",
+            to.display()
+        )
+    }
+
     /// Moves the start of each span to where the export continues.
     ///
     /// # Errors
@@ -167,6 +188,7 @@ impl Kept {
         let names_start = args.start().is_some();
         let has_header = style == Some(Style::Csv) && !self.decoded;
         let has_records = self.end > if has_header { text::header_bytes() } else { 0 };
+        self.limit(args, to, has_records)?;
         for (&partition, span) in spans {
             let next = self.next.get(&partition).copied();
             match next.filter(|next| has_records || !names_start || *next <= span.start) {
@@ -198,13 +220,13 @@ impl Export {
     ///
     /// # Errors
     /// When it is there and `--resume` is not, when what is kept beside it does not fit, or when somebody else writes it.
-    pub(super) fn open(
+    pub(super) async fn open(
+        client: &Client,
         args: &ConsumeArgs,
         topic: &Topic,
         to: &Path,
         json: bool,
         spans: &mut Spans,
-        gaps: &AllGaps,
     ) -> anyhow::Result<Self> {
         let style = style(to)?;
         if !args.resume && is_there(to)? {
@@ -222,8 +244,11 @@ impl Export {
         let kept = if args.resume { read_kept(&beside)? } else { None };
         let read_committed = Some(args.isolation == IsolationLevel::ReadCommitted);
         let mut kept = match kept {
-            Some(kept) => {
-                kept.check(args, topic, to, gaps)?;
+            Some(mut kept) => {
+                kept.check(args, to)?;
+                if kept.id.is_some() && kept.id != topic.id() {
+                    restored::adopt(&mut kept, client, args, topic, to).await?;
+                }
                 Kept { id: topic.id(), read_committed, ..kept }
             }
             None if !is_empty(to, &beside)? => {
@@ -239,6 +264,8 @@ impl Export {
                 end: 0,
                 next: BTreeMap::new(),
                 first: BTreeMap::new(),
+                last: BTreeMap::new(),
+                times: args.times(),
                 decoded: args.decode,
                 read_committed,
                 filtered: args.filter.is_some(),
@@ -253,6 +280,11 @@ impl Export {
         // Before the first byte: whatever stops this run, the file can be gone on with.
         export.note()?;
         Ok(export)
+    }
+
+    /// The timestamps of the records that belong in it.
+    pub(super) fn times(&self) -> Option<Range<i64>> {
+        self.kept.times.clone()
     }
 
     /// Loads the columns that a table has if its first rows have no schema.
@@ -280,6 +312,7 @@ impl Export {
             }
         }
         self.kept.next.insert(received.partition, received.offset + 1);
+        self.kept.last.insert(received.partition, Witness::of(received));
         self.is_dirty = true;
         Ok(())
     }

@@ -24,7 +24,7 @@ use serde::Deserialize;
 use self::events::{Event, Parser};
 use self::port::{Fault, Port};
 use super::decode::Decoder;
-use super::spans::{AllGaps, ends};
+use super::spans::ends;
 use super::{NOTHING_AFTER_START, Out, Spans, interrupted, note, output_is_file, spans};
 
 /// How long a search retries without getting an event. A tail retries for ever.
@@ -112,6 +112,9 @@ pub(super) async fn run(
     let mut port = Port::find(client, args).await?;
     // Before a file is created. An empty search checks the filter, the partitions and the permissions.
     port.check(&path(args, filter, "search", LATEST, &args.partitions)).await?;
+    // The API has no end offset. A line end closes a comment in the filter.
+    let bounded = args.end_offset().map(|end| format!("offset < {end} && ({filter}\n)"));
+    let filter = bounded.as_deref().unwrap_or(filter);
     let start = match args.start() {
         Some(Start::Offset(offset)) => format!("offset={offset}"),
         Some(Start::Time(time)) => format!("timestamp={}", time.0),
@@ -119,8 +122,7 @@ pub(super) async fn run(
         Some(Start::End | Start::Last(_)) | None => LATEST.to_owned(),
     };
     let is_last = matches!(args.start(), Some(Start::Last(_)));
-    let out =
-        Out::open(args, &topic, json, &mut decoder, &mut Spans::new(), &AllGaps::new()).await?;
+    let out = Out::open(client, args, &topic, json, &mut decoder, &mut Spans::new()).await?;
     let mut search = Search {
         args,
         topic: args.topic.as_str().into(),
@@ -171,6 +173,9 @@ fn path(args: &ConsumeArgs, filter: &str, route: &str, start: &str, partitions: 
     let mut path = format!(
         "/api/v1/topics/{topic}/{route}?{start}&isolation={isolation}&raw=true&truncate=0&where={filter}"
     );
+    if let Some(end) = args.end_time().filter(|_| start != LATEST) {
+        path = format!("{path}&until={}", end.0);
+    }
     if !partitions.is_empty() {
         let partitions: Vec<_> = partitions.iter().map(i32::to_string).collect();
         path = format!("{path}&partition={}", partitions.join(","));
@@ -272,10 +277,12 @@ impl Search<'_> {
                 let view: View = serde_json::from_str(&event.data).with_context(malformed)?;
                 if self.last.get(&view.partition).is_none_or(|last| *last < view.offset) {
                     let received = view.into_received(&self.topic)?;
-                    let decoded = self.decoder.decode(&received).await?;
-                    self.out.write(&received, decoded, &self.decoder).await?;
+                    if self.out.wants(self.args, &received) {
+                        let decoded = self.decoder.decode(&received).await?;
+                        self.out.write(&received, decoded, &self.decoder).await?;
+                        self.printed += 1;
+                    }
                     self.last.insert(received.partition, received.offset);
-                    self.printed += 1;
                 }
             }
             "progress" | "end" => {

@@ -49,7 +49,7 @@ pub(super) async fn spans(
     Ok((spans, gaps))
 }
 
-/// Where each selected partition ends now, for the command's isolation level, and its gaps.
+/// Where each selected partition ends now, for the command's isolation level and end offset, and its gaps.
 pub(super) async fn ends(
     client: &Client,
     args: &ConsumeArgs,
@@ -66,6 +66,9 @@ pub(super) async fn ends(
         gaps.insert(partition, found);
     }
     check_offset(args, &ends)?;
+    if let Some(limit) = args.end_offset() {
+        ends.values_mut().for_each(|end| *end = limit.min(*end));
+    }
     if args.isolation == IsolationLevel::ReadUncommitted {
         return Ok((ends, gaps));
     }
