@@ -29,13 +29,13 @@ fn run_redrive(
     options: Redrive,
     stopped: Arc<AtomicBool>,
 ) -> Running {
-    let Redrive { from, limit, only_group, dry_run } = options;
+    let Redrive { from, limit, only_group, dry_run, expected_scope } = options;
     let (trust_letters, brokers) = (false, Brokers::default());
     let args = RedriveArgs { group, from, limit, only_group, trust_letters, dry_run, brokers };
     let (config, security) = settings(tunnel);
     with_error_code(async move {
         let client = Client::connect_with(config, security).await?;
-        jangbu_records::redrive::run_quietly(&client, &args, stopped).await
+        jangbu_records::redrive::run_quietly(&client, &args, expected_scope.as_deref(), stopped).await
     })
 }
 

@@ -5,6 +5,7 @@
 
 mod codes;
 mod defect;
+mod slip;
 
 use std::fmt;
 
@@ -13,6 +14,7 @@ pub use codes::{
     ResourceType,
 };
 pub use defect::defect_in_quota_user;
+pub use slip::{resembles_default, slip_in_name, slip_in_quota};
 
 /// The name of the only cluster resource.
 pub const CLUSTER_NAME: &str = "kafka-cluster";

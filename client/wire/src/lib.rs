@@ -31,6 +31,7 @@ pub mod scram;
 #[cfg(feature = "text")]
 pub mod text;
 pub mod topic;
+pub mod trim;
 pub mod varint;
 
 pub use offset::Offset;

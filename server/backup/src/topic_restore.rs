@@ -246,7 +246,7 @@ fn store_failed(error: impl ToString) -> Refusal {
 fn check_name(broker: &Broker, name: &str) -> Result<(), Refusal> {
     topics::check_name(broker, name).map_err(|mut refusal| {
         if broker.topic(name).is_some() {
-            refusal.message += " Delete it first, or restore under another name with --as. If clients \
+            refusal.message += " Delete it first, or restore under another name (--as). If clients \
                 have created it again, stop them first, or set auto_create_topics to false.";
         }
         refusal

@@ -17,7 +17,9 @@ mod object_store;
 pub mod security;
 mod settings;
 pub mod spelling;
+pub mod timestamp;
 mod units;
+pub mod values;
 
 pub use address::{all_interfaces, is_all_interfaces, parse_listen_address};
 pub use cluster::{Role, parse_nodes, voter_count, write_nodes};

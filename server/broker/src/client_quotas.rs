@@ -88,7 +88,10 @@ fn audit(access: &Access, entity: &[Part<'_>], changes: &[(Kind, Option<f64>)]) 
 }
 
 /// What the quotas are set on.
-fn entity(parts: &[Part<'_>]) -> Result<Entity, Refusal> {
+///
+/// # Errors
+/// INVALID_REQUEST.
+pub fn entity(parts: &[Part<'_>]) -> Result<Entity, Refusal> {
     let mut entity = Entity::default();
     for &(kind, name) in parts {
         let place = match kind {

@@ -7,6 +7,7 @@ pub mod growth;
 pub mod mirror;
 pub mod movement;
 pub mod quota;
+pub mod trimming;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -41,7 +41,9 @@ pub use self::enforce::{Checker, Verdict};
 pub use self::error::{Code, Error};
 pub use self::machine::Machine;
 pub use self::model::{Config, Mode, Reference};
-pub use self::request::{Candidate, Change, Form, Listing, Query, Request, Selector, Visibility};
+pub use self::request::{
+    Candidate, Change, Expected, Form, Listing, Query, Request, Selector, Visibility,
+};
 use super::runtime::Shards;
 use jangbu_base::platform::spawn_blocking;
 use jangbu_boxed::boxed;

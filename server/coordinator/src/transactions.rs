@@ -39,7 +39,7 @@ use self::driver::{Job, Shared};
 pub use self::eviction::Creator;
 use self::machine::Reply;
 pub use self::markers::{append_markers, serve_markers};
-pub use self::rules::{Operation, Outcome};
+pub use self::rules::{Expected, Operation, Outcome};
 pub use self::state::{Partitions, Producer, State, Transaction};
 pub use self::verify::Verify;
 use super::runtime::{self, Shard, Shards, partition_of};

@@ -4,12 +4,14 @@
 //!
 //! Invariant: the guard only authenticates; each handler requires the ACLs of the corresponding Kafka API.
 
+mod advice;
 pub mod cluster;
 pub mod configs;
 pub(crate) mod context;
 mod conversions;
 mod coordinators;
 pub mod error;
+mod expected;
 pub(crate) mod extract;
 pub mod groups;
 pub(crate) mod load;
@@ -22,6 +24,7 @@ pub mod security;
 pub(crate) mod session;
 pub mod topics;
 pub mod transactions;
+mod typed;
 
 use std::sync::Arc;
 

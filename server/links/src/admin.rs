@@ -223,7 +223,7 @@ async fn delete(runner: &Runner, is_reversed: bool) -> Result<(), Refusal> {
         Err(Error::InUse) => {
             let count = runner.topics(&[]).iter().filter(|topic| topic.is_mirror()).count();
             Err(refuse(format!(
-                "{count} of its topics are still mirrors; promote the link first, or use --force to make them writable as they are"
+                "{count} of its topics are still mirrors; promote the link first (--force makes them writable as they are)"
             )))
         }
         deleted => deleted.map_err(of_controller),

@@ -104,7 +104,7 @@ pub(crate) fn stale(part: Part, checked: Option<Instant>) -> Option<Finding> {
 pub(crate) fn unchecked(part: Part, reason: &str) -> Finding {
     let remedy = match part {
         Part::Acls | Part::Schemas | Part::Groups => {
-            format!("resolve that, or define the link with --skip {}", part_name(part))
+            format!("resolve that (--skip {} leaves them out of the link)", part_name(part))
         }
         Part::Topics | Part::Configs | Part::Ends => {
             "check the source, and the rights of the link's user".to_owned()

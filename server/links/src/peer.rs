@@ -113,7 +113,7 @@ pub(crate) async fn check(broker: &Broker, spec: &Spec) -> Result<Checked> {
         let findings = enforcement::check(broker, spec, &*source).await?;
         if !spec.skips_schemas {
             check_registry(&*source).await.map_err(|reason| {
-                format!("{reason}; name the registry with --registry, or use --skip schemas")
+                format!("{reason}; leave out the schemas (--skip schemas, or name the registry with --registry)")
             })?;
         }
         Ok(Checked { source, layout, findings })

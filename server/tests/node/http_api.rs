@@ -4,6 +4,8 @@
 mod admin;
 #[path = "http_api/client.rs"]
 pub(crate) mod client;
+#[path = "http_api/conditions.rs"]
+mod conditions;
 #[path = "http_api/filter.rs"]
 mod filter;
 #[path = "http_api/groups.rs"]
@@ -26,3 +28,5 @@ mod sessions;
 mod streams;
 #[path = "http_api/transactions.rs"]
 mod transactions;
+#[path = "http_api/trim.rs"]
+mod trim;

@@ -11,9 +11,10 @@ use jangbu_client::{Client, Execution, QuotaChanges, QuotaEntity};
 use jangbu_connection::connect;
 use jangbu_terminal::explain::{BadUsage, NotFound};
 use jangbu_terminal::output;
+use jangbu_wire::acl::slip_in_quota;
 use serde_json::{Value, json};
 
-use crate::acl::slips::{defect_in_entity, resembles_default, slip_in_name};
+use crate::acl::slips::{defect_in_entity, resembles_default};
 
 /// Runs one of the quota commands.
 pub fn run(command: &QuotaCommand, json: bool) -> LocalBoxFuture<'_, anyhow::Result<()>> {
@@ -49,14 +50,8 @@ fn entity(target: &Target) -> anyhow::Result<QuotaEntity> {
 
 fn warn_of_literals(entity: &QuotaEntity, json: bool) {
     for (kind, name) in &entity.0 {
-        let Some(name) = name else { continue };
-        if resembles_default(name) {
-            let warning = format!(
-                "this quota applies only to a {kind} that is literally called {name}; for the default, use --default {kind}"
-            );
-            output::warning(&warning, json);
-        } else if let Some(slip) = slip_in_name(name) {
-            output::warning(&format!("{kind} {name:?} {slip}"), json);
+        if let Some(slip) = name.as_deref().and_then(|name| slip_in_quota(kind, name)) {
+            output::warning(&slip, json);
         }
     }
 }

@@ -2,8 +2,8 @@
 
 use clap::builder::PossibleValuesParser;
 use clap::{Args, Subcommand};
+use jangbu_base::config::values::quota_limit;
 
-use super::values::without_unit;
 use super::{Brokers, key_value};
 
 /// The limits that brokers enforce.
@@ -104,8 +104,7 @@ fn limit(text: &str) -> Result<(String, f64), String> {
             LIMITS.join(", ")
         ));
     };
-    match without_unit(&key, &value)?.parse::<f64>() {
-        Ok(limit) if limit.is_finite() && limit > 0.0 => Ok((key, limit)),
-        _ => Err(format!("{key} must be a number above 0; `jangbu quota delete` removes a limit")),
-    }
+    let limit = quota_limit(&key, &value)
+        .map_err(|reason| format!("{reason}; `jangbu quota delete` removes a limit"))?;
+    Ok((key, limit))
 }

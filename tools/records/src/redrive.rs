@@ -10,6 +10,7 @@
 
 mod letter;
 pub(crate) mod reader;
+mod scope;
 mod sources;
 mod summary;
 mod writer;
@@ -33,6 +34,7 @@ use jangbu_terminal::stop;
 
 use self::letter::{Letter, SEEN_MAX, Seen, Source};
 use self::reader::Reader;
+use self::scope::Scope;
 use self::sources::{Original, Sources};
 use self::summary::Summary;
 use self::writer::Writer;
@@ -45,20 +47,25 @@ pub fn run(args: &RedriveArgs, json: bool) -> LocalBoxFuture<'_, anyhow::Result<
 }
 
 /// As [`run`], without output. Once `stopped` is set, it commits what it has sent and returns the JSON summary of that.
+/// With the `scope` of an earlier summary, it sends only the records that were waiting then.
 pub fn run_quietly<'a>(
     client: &'a Client,
     args: &'a RedriveArgs,
+    scope: Option<&'a str>,
     stopped: Arc<AtomicBool>,
 ) -> BoxFuture<'a, anyhow::Result<serde_json::Value>> {
     Box::pin(async move {
-        let (summary, target) = redrive(client, args, stopped, false).await?;
-        Ok(summary.json(args, target.as_deref()))
+        let scope = scope.map(Scope::parse).transpose()?;
+        let (summary, target) = redrive(client, args, scope.as_ref(), stopped, false).await?;
+        let mut json = summary.json(args, target.as_deref());
+        json["scope"] = summary.scope.text().into();
+        Ok(json)
     })
 }
 
 async fn execute(args: &RedriveArgs, json: bool) -> anyhow::Result<()> {
     let client = connect(&args.brokers).await?;
-    let (summary, target) = redrive(&client, args, Arc::default(), true).await?;
+    let (summary, target) = redrive(&client, args, None, Arc::default(), true).await?;
     Ok(summary.print(args, target.as_deref(), json)?)
 }
 
@@ -66,6 +73,7 @@ async fn execute(args: &RedriveArgs, json: bool) -> anyhow::Result<()> {
 async fn redrive(
     client: &Client,
     args: &RedriveArgs,
+    scope: Option<&Scope>,
     stopped: Arc<AtomicBool>,
     is_command: bool,
 ) -> anyhow::Result<(Summary, Option<String>)> {
@@ -78,20 +86,28 @@ async fn redrive(
     if target.is_none() && offsets.is_empty() {
         let group = &args.group;
         let text = format!(
-            "share group {group} has no offsets and no {TARGET_CONFIG}; check its name, or name a dead-letter topic with --from"
+            "share group {group} has no offsets and no {TARGET_CONFIG}; check its name (--from names a dead-letter topic)"
         );
         return Err(NotFound(text).into());
     }
-    let mut summary = Summary::default();
-    if args.from.is_none() {
-        return_parked(client, args, &offsets, &mut summary).await?;
+    let (mut writer, mut spans) = (None, Vec::new());
+    if let Some(target) = &target {
+        let id = progress_group(&args.group);
+        links::check_group(client, &id).await?;
+        // Before the progress is read, because it ends the transaction of an interrupted run.
+        writer = Some(Writer::new(client, &id, args).await?);
+        spans = pending(client, target, &id).await?;
     }
-    let Some(target) = target else { return Ok((summary, None)) };
-    let id = progress_group(&args.group);
-    links::check_group(client, &id).await?;
-    // Before the progress is read, because it ends the transaction of an interrupted run.
-    let writer = Writer::new(client, &id, args).await?;
-    let spans = pending(client, &target, &id).await?;
+    let mut summary = Summary::default();
+    summary.scope = Scope::new(target.as_deref(), &spans, &offsets);
+    if let Some(scope) = scope {
+        scope.check(&summary.scope)?;
+        scope.narrow(&mut spans);
+    }
+    if args.from.is_none() {
+        return_parked(client, args, &offsets, scope, &mut summary).await?;
+    }
+    let Some((target, writer)) = target.zip(writer) else { return Ok((summary, None)) };
     let total = spans.iter().map(|(_, span, gaps)| gaps.records(span.clone())).sum();
     let mut redrive = Redrive {
         args,
@@ -143,10 +159,12 @@ async fn return_parked(
     client: &Client,
     args: &RedriveArgs,
     offsets: &BTreeMap<TopicPartition, ShareOffset>,
+    scope: Option<&Scope>,
     summary: &mut Summary,
 ) -> anyhow::Result<()> {
     for (place, offset) in offsets {
         let limit = args.limit.unwrap_or(u64::MAX).saturating_sub(summary.redriven);
+        let limit = scope.map_or(limit, |scope| limit.min(scope.parked_max(place, offset.parked)));
         if offset.parked == 0 || limit == 0 {
             continue;
         }
@@ -326,7 +344,7 @@ impl fmt::Display for OnlyCopy {
         let Source { place: TopicPartition { topic, partition }, offset, .. } = &self.0;
         write!(
             f,
-            "offset {offset} of {topic}-{partition} has been deleted or differs from its letter; without --only-group, its copy is sent to every group"
+            "offset {offset} of {topic}-{partition} has been deleted or differs from its letter; its copy can only be sent to every group (--only-group cannot send it)"
         )
     }
 }

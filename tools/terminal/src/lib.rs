@@ -11,6 +11,7 @@ pub mod output;
 pub mod progress;
 pub mod secret;
 pub mod stop;
-pub mod timestamp;
 #[cfg(test)]
 mod warnings;
+
+pub use jangbu_base::config::timestamp;

@@ -9,7 +9,7 @@ use super::{HealthCheck, HealthFinding};
 
 pub(super) const CATCH_UP: &str =
     "start the brokers that are down, and let the others catch up (`jangbu cluster health --wait`)";
-const RAISE: &str = "run `jangbu topic alter NAME --replication-factor 3`, or accept the risk with `--ignore fault_tolerance`";
+const RAISE: &str = "run `jangbu topic alter NAME --replication-factor 3` (--ignore fault_tolerance accepts the risk)";
 
 /// A check that cannot pass on stale metadata, which may lack topics.
 pub(super) fn check(
@@ -151,7 +151,8 @@ pub(super) fn fault_tolerance(view: &View) -> Vec<HealthFinding> {
             degraded.add(placed, behind);
         }
     }
-    let lower = "lower min.insync.replicas or add a replica, or accept the risk with `--ignore fault_tolerance`";
+    let lower =
+        "lower min.insync.replicas or add a replica (--ignore fault_tolerance accepts the risk)";
     let findings = [
         (single, "cannot lose a broker: replication factor 1", RAISE),
         (

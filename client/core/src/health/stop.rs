@@ -12,7 +12,7 @@ use super::view::{SYNC_HUNG_MS, SYNC_SLOW_MS, View, majority};
 use super::wire::State;
 use super::{FAULT_TOLERANCE, HealthCheck, HealthFinding, MIN_INSYNC, OFFLINE, QUORUM, quorum};
 
-const ACCEPT: &str = "add replicas first, or accept the outage with `--ignore fault_tolerance`";
+const ACCEPT: &str = "add replicas first (--ignore fault_tolerance accepts the outage)";
 
 /// `None` if current metadata lists no such broker.
 pub(super) fn checks(view: &View, stopped: i32) -> Option<Vec<HealthCheck>> {
@@ -85,7 +85,7 @@ fn quorum_without(view: &View, stopped: i32) -> Option<HealthFinding> {
         reason = format!("{reason}; down, slow or catching up: {}", brokers(&missing));
     }
     let remedy = match voters.len() {
-        ..3 => "run at least three brokers, or accept the outage with `--ignore fault_tolerance`",
+        ..3 => "run at least three brokers (--ignore fault_tolerance accepts the outage)",
         _ => CATCH_UP,
     };
     Some(HealthFinding::new(Critical, reason, remedy, &missing))

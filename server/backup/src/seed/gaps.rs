@@ -84,10 +84,11 @@ pub async fn advice_for_ends(store: &Store, manifest: u64, described: &str) -> R
     let flawed = findings::flawed(&findings::newest(store, &all).await?);
     let whole =
         all.iter().rfind(|id| id.manifest < manifest && !findings::is_marked(&flawed, id.manifest));
-    let other =
-        whole.map(|id| format!(", or restore the last complete point with --to {}", id.time()));
+    let other = whole.map(|id| {
+        format!(", or restore the last complete point, of {time} (--to {time})", time = id.time())
+    });
     Ok(format!(
-        "the point lacks {described}, because of partitions without a leader; use --allow-gaps to restore the other records{}",
+        "the point lacks {described}, because of partitions without a leader; allow gaps (--allow-gaps) to restore the other records{}",
         other.unwrap_or_default()
     ))
 }
@@ -106,7 +107,7 @@ pub fn advice(error: &Error, lost: Option<String>) -> String {
     let others = "put the object back, or restore another point (--to)";
     match lost {
         Some(lost) => format!(
-            "{error}, so the point lacks {lost}; use --allow-gaps to restore the other records, {others}"
+            "{error}, so the point lacks {lost}; allow gaps (--allow-gaps) to restore the other records, {others}"
         ),
         None => format!("{error}; {others}"),
     }

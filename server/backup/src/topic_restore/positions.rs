@@ -173,7 +173,7 @@ fn check_restored(broker: &Broker, name: &str, source: &Topic) -> Result<(), Ref
     let unknown = || {
         Refusal::new(
             ResponseError::UnknownTopicOrPartition,
-            format!("topic '{name}' does not exist; restore it with --positions"),
+            format!("topic '{name}' does not exist; restore it with its positions (--positions)"),
         )
     };
     let topic = broker.topic(name).ok_or_else(unknown)?;

@@ -76,7 +76,7 @@ pub(super) fn only(mut found: Vec<Incarnation>) -> Result<Incarnation, Refusal> 
             let (count, first, last) =
                 (one.topic.partitions.len(), one.first.time(), one.last.time());
             format!(
-                "--to {last} (since {first}, {count} partition{})",
+                "as of {last} (--to {last}), since {first}, with {count} partition{}",
                 if count == 1 { "" } else { "s" }
             )
         };
@@ -89,7 +89,10 @@ pub(super) fn only(mut found: Vec<Incarnation>) -> Result<Incarnation, Refusal> 
     let only = found.pop().expect("a search finds one, or fails");
     match &only.doubt {
         Some(error) => {
-            Err(store_failed(format!("{error}; the point before it is --to {}", only.last.time())))
+            let time = only.last.time();
+            Err(store_failed(format!(
+                "{error}; restore the point before it, of {time} (--to {time})"
+            )))
         }
         None => Ok(only),
     }
@@ -220,7 +223,9 @@ mod tests {
             assert!(store.stats().gets - gets < 50);
         }
         let refusal = only(find(&store, "b", None).await.unwrap()).unwrap_err().message;
-        assert!(refusal.contains("--to 1970-01-01T00:00:00.089Z (since 1970-01-01T00:00:00.020Z"));
+        assert!(
+            refusal.contains("(--to 1970-01-01T00:00:00.089Z), since 1970-01-01T00:00:00.020Z")
+        );
         assert_eq!(only(find(&store, "b", Some(50)).await.unwrap()).unwrap().last.time_ms, 50);
         assert!(find(&store, "b", Some(100)).await.unwrap_err().message.ends_with("00.142Z"));
     }

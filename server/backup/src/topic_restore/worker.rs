@@ -188,7 +188,7 @@ impl Worker {
         let found = match for_restore(&store, &restore, (&shards, count), readers).await {
             Err(error) if error.is_damage() => {
                 return Err(Stop::Fail(format!(
-                    "cannot read the groups' positions: {error}; use --no-positions, and reset the groups"
+                    "cannot read the groups' positions: {error}; restore without them (--no-positions), and reset the groups"
                 )));
             }
             found => found?,

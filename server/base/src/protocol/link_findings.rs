@@ -155,7 +155,7 @@ pub fn sentence(finding: &Finding) -> String {
     }
     match waiver(finding) {
         Some(waiver) => {
-            format!("{text} (to accept it: --waive '{}')", waiver.replace('\'', r"'\''"))
+            format!("{text} (--waive '{}' accepts it)", waiver.replace('\'', r"'\''"))
         }
         None => text,
     }

@@ -120,7 +120,7 @@ fn lag_finding(link: &Status) -> Option<Finding> {
         let remedy = format!("run `jangbu link resume {}`", link.name);
         return Some(finding(Cause::Paused, "", &detail, &remedy));
     }
-    let remedy = "check the source, the network and the link's --rate";
+    let remedy = "check the source, the network and the link's rate limit (--rate)";
     let found = finding(Cause::Lagging, "", &format!("the link {lag}"), remedy);
     match ms {
         WARNING_LAG_MS.. => Some(with_severity(found, Severity::Warning)),
@@ -145,7 +145,7 @@ fn topic_findings(topic: &TopicStatus, is_selected: bool) -> Vec<Finding> {
         found.extend(promoted_findings(topic));
     } else if topic.state() == State::Failed {
         let detail = format!("the mirror {name} has failed: {}", topic.reason);
-        let remedy = "fail it over with --topic, or delete it and copy what the source has now";
+        let remedy = "fail it over (--topic), or delete it and copy what the source has now";
         found.push(finding(Cause::FailedMirror, name, &detail, remedy));
     } else if let Some(PartitionStatus { index, error, .. }) =
         topic.partitions.iter().find(is_stalled)

@@ -1,5 +1,7 @@
 //! Adds partitions to a topic (KIP-195), for both ports.
 
+use std::sync::Arc;
+
 use kafka_protocol::ResponseError;
 
 use crate::Broker;
@@ -19,6 +21,8 @@ pub struct Growth<'a> {
     pub count: i32,
     /// The brokers of each new partition; `None` for automatic placement.
     pub assignments: Option<Vec<Vec<i32>>>,
+    /// The topic as the caller has checked it. The controller refuses the change if its id or partition count is outdated.
+    pub seen: Option<Arc<Topic>>,
 }
 
 /// Authorizes, adds and audits the partitions, and waits for their leaders. Needs Alter on the topic.
@@ -38,7 +42,7 @@ pub async fn add_partitions(
         let code = ResponseError::UnknownTopicOrPartition;
         Refusal::new(code, format!("topic {} does not exist", asked.name))
     };
-    let topic = broker.topic(asked.name).ok_or_else(missing)?;
+    let topic = asked.seen.clone().or_else(|| broker.topic(asked.name)).ok_or_else(missing)?;
     topics::mirror::check_writable(&topic)?;
     let existing = topic.partitions.len();
     let partitions = new_partitions(broker, &topic, asked)?;

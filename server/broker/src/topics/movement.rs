@@ -35,34 +35,39 @@ impl Movement {
     }
 }
 
+/// A request to move a partition, or to cancel its move.
+#[derive(Debug, Clone, Copy)]
+pub struct Move<'a> {
+    pub topic: &'a str,
+    pub index: i32,
+    /// `None` cancels.
+    pub replicas: Option<&'a [i32]>,
+    pub may_change_factor: bool,
+    /// The partition as the caller has checked it. The request is refused if it has since been replaced or redirected.
+    pub seen: Option<&'a TopicPartition>,
+}
+
 /// Starts to move a partition to `replicas`, or cancels its move, and audits that. The caller authorizes.
 ///
 /// # Errors
 /// Those of AlterPartitionReassignments.
 #[boxed]
-pub async fn reassign(
-    broker: &Broker,
-    access: &Access,
-    name: &str,
-    index: i32,
-    replicas: Option<&[i32]>,
-    may_change_factor: bool,
-) -> Result<(), Refusal> {
-    alter(broker, (name, index), replicas, may_change_factor).await?;
+pub async fn reassign(broker: &Broker, access: &Access, asked: Move<'_>) -> Result<(), Refusal> {
+    alter(broker, asked).await?;
+    let Move { topic: name, index, replicas, .. } = asked;
     let detail = replicas.map_or("cancelled".to_owned(), |ids| format!("replicas={ids:?}"));
     access.changed("reassign_partition", name, &format!("partition={index}, {detail}"));
     Ok(())
 }
 
-async fn alter(
-    broker: &Broker,
-    (name, index): (&str, i32),
-    replicas: Option<&[i32]>,
-    may_change_factor: bool,
-) -> Result<(), Refusal> {
+async fn alter(broker: &Broker, asked: Move<'_>) -> Result<(), Refusal> {
+    let Move { topic: name, index, replicas, may_change_factor, seen } = asked;
     let mut tries = 0;
     loop {
         let placed = find(broker, name, index)?;
+        if seen.is_some_and(|it| it.group != placed.group || it.heading() != placed.heading()) {
+            return Err(refused(&Error::Stale));
+        }
         if replicas.is_none() && placed.is_returning() {
             return Ok(());
         }

@@ -75,7 +75,7 @@ impl Registry {
 
     /// Only a link changes what it has copied. Modes are not copied, and only a soft-deleted version can be deleted permanently.
     fn check_owner(&self, access: &Access, change: &Change) -> Result<(), Error> {
-        let (Change::DeleteSubject { subject, is_permanent: false }
+        let (Change::DeleteSubject { subject, is_permanent: false, .. }
         | Change::DeleteVersion { subject, is_permanent: false, .. }
         | Change::SetConfig { subject, .. }
         | Change::DeleteConfig { subject }) = change
@@ -282,10 +282,10 @@ fn authorize_change(access: &Access, change: &Change) -> Result<(), Error> {
 /// The action, resource and detail of a change's audit event.
 fn event(change: &Change) -> (&'static str, String, String) {
     let (action, subject, detail) = match change {
-        Change::DeleteSubject { subject, is_permanent } => {
+        Change::DeleteSubject { subject, is_permanent, .. } => {
             ("delete_subject", subject, format!("permanent={is_permanent}"))
         }
-        Change::DeleteVersion { subject, selector, is_permanent } => {
+        Change::DeleteVersion { subject, selector, is_permanent, .. } => {
             ("delete_subject_version", subject, format!("{selector:?} permanent={is_permanent}"))
         }
         Change::SetConfig { subject, config, unset } => {

@@ -11,7 +11,7 @@ use super::error::{Code, Error};
 use super::model::{Config, Mode, Version};
 use super::names;
 use super::records::{Record, json};
-use super::request::{Change, Selector, Visibility};
+use super::request::{Change, Expected, Selector, Visibility};
 use super::table::{GLOBAL, Table};
 
 /// Versions that one batch deletes, which keeps it under the size limit of a write.
@@ -33,11 +33,11 @@ impl Plan {
 
 pub(super) fn plan(table: &Table, change: &Change) -> Result<Plan, Error> {
     match change {
-        Change::DeleteSubject { subject, is_permanent } => {
-            delete_subject(table, subject, *is_permanent)
+        Change::DeleteSubject { subject, is_permanent, expected } => {
+            delete_subject(table, subject, *is_permanent, *expected)
         }
-        Change::DeleteVersion { subject, selector, is_permanent } => {
-            delete_version(table, subject, *selector, *is_permanent)
+        Change::DeleteVersion { subject, selector, is_permanent, expected } => {
+            delete_version(table, subject, *selector, *is_permanent, *expected)
         }
         Change::SetConfig { subject, config, unset } => set_config(table, subject, config, unset),
         Change::DeleteConfig { subject } => {
@@ -106,8 +106,23 @@ fn check_empty(table: &Table, subject: &str) -> Result<(), Error> {
     Ok(())
 }
 
-fn delete_subject(table: &Table, subject: &str, is_permanent: bool) -> Result<Plan, Error> {
-    table.version(subject, Selector::Latest, Visibility::All)?;
+fn check_expected(subject: &str, found: (i32, Version), expected: Expected) -> Result<(), Error> {
+    let (number, Version { id, .. }) = found;
+    if expected.version.is_none_or(|it| it == number) && expected.id.is_none_or(|it| it == id) {
+        return Ok(());
+    }
+    Err(Code::Changed.error(format!(
+        "Subject '{subject}' has changed: it now has version {number} with schema {id}. Nothing was deleted"
+    )))
+}
+
+fn delete_subject(
+    table: &Table,
+    subject: &str,
+    is_permanent: bool,
+    expected: Expected,
+) -> Result<Plan, Error> {
+    check_expected(subject, table.version(subject, Selector::Latest, Visibility::All)?, expected)?;
     table.check_writable(subject)?;
     let visibility = match (table.has_subject(subject, Visibility::Live), is_permanent) {
         (true, false) => Visibility::Live,
@@ -133,10 +148,12 @@ fn delete_version(
     subject: &str,
     selector: Selector,
     is_permanent: bool,
+    expected: Expected,
 ) -> Result<Plan, Error> {
     let skips_deleted = selector == Selector::Latest && !is_permanent;
     let visibility = if skips_deleted { Visibility::Live } else { Visibility::All };
     let (number, version) = table.version(subject, selector, visibility)?;
+    check_expected(subject, (number, version), expected)?;
     table.check_writable(subject)?;
     if version.deleted && !is_permanent {
         return Err(Code::VersionSoftDeleted.error(format!(

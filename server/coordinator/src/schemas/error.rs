@@ -13,6 +13,8 @@ pub enum Code {
     Unauthenticated = 401,
     NotFound = 404,
     MethodNotAllowed = 405,
+    /// A deletion expects another version.
+    Changed = 409,
     /// Credentials cannot be checked now.
     Unavailable = 503,
     Denied = 40301,

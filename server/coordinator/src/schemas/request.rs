@@ -111,11 +111,16 @@ pub enum Change {
     DeleteSubject {
         subject: String,
         is_permanent: bool,
+        /// Its newest version, whether or not that is soft-deleted.
+        #[serde(default)]
+        expected: Expected,
     },
     DeleteVersion {
         subject: String,
         selector: Selector,
         is_permanent: bool,
+        #[serde(default)]
+        expected: Expected,
     },
     SetConfig {
         subject: String,
@@ -136,6 +141,13 @@ pub enum Change {
     },
     /// After a link's failover: the source may have assigned more ids.
     SkipIds,
+}
+
+/// The version that a deletion is meant for. Each field that is set must match.
+#[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
+pub struct Expected {
+    pub version: Option<i32>,
+    pub id: Option<i32>,
 }
 
 /// A schema as a client submits it.

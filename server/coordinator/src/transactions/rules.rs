@@ -30,7 +30,23 @@ pub enum Operation {
     /// EndTxn.
     End { producer: Producer, is_commit: bool, is_v2: bool },
     /// An operator aborts the ongoing transaction, with the effect of a timeout.
-    Abort,
+    Abort(Expected),
+}
+
+/// The transaction that an operator means. Each field that is set must match.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Expected {
+    pub producer_id: Option<i64>,
+    pub producer_epoch: Option<i16>,
+    pub started_ms: Option<i64>,
+}
+
+impl Expected {
+    pub fn matches(self, producer: Producer, started_ms: i64) -> bool {
+        self.producer_id.is_none_or(|id| id == producer.id)
+            && self.producer_epoch.is_none_or(|epoch| epoch == producer.epoch)
+            && self.started_ms.is_none_or(|expected| expected == started_ms)
+    }
 }
 
 /// The result of an operation that was not refused.
@@ -99,7 +115,10 @@ pub(super) fn decide(
         Operation::End { producer, is_commit, is_v2: true } => {
             known().and_then(|current| end_v2(current, *producer, *is_commit, given))
         }
-        Operation::Abort => known().and_then(|current| match current.state {
+        Operation::Abort(expected) => known().and_then(|current| match current.state {
+            State::Ongoing if !expected.matches(current.producer, current.started_ms) => {
+                Err(ResponseError::InvalidProducerEpoch)
+            }
             State::Ongoing => granted(fence(current, given.wall_ms)),
             _ => Err(ResponseError::InvalidTxnState),
         }),

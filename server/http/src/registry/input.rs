@@ -14,7 +14,7 @@ use serde_json::value::RawValue;
 use uuid::Uuid;
 
 use jangbu_coordinator::schemas::{
-    CONTRACT_BYTES_MAX, Candidate, Code, Error, Form, Listing, Mode, Reference, Selector,
+    CONTRACT_BYTES_MAX, Candidate, Code, Error, Expected, Form, Listing, Mode, Reference, Selector,
     Visibility,
 };
 
@@ -65,6 +65,15 @@ impl<'a> Parameters<'a> {
 
     pub(super) fn is_set(self, name: &str) -> bool {
         self.get(name).is_some_and(|value| value.eq_ignore_ascii_case("true"))
+    }
+
+    /// jangbu's own condition of a deletion.
+    pub(super) fn expected(self) -> Result<Expected, Error> {
+        let number = |name: &str| {
+            let invalid = |_| Code::BadRequest.error(format!("{name} must be a number"));
+            self.get(name).map(|value| value.parse::<i32>().map_err(invalid)).transpose()
+        };
+        Ok(Expected { version: number("expectedVersion")?, id: number("expectedId")? })
     }
 
     pub(super) fn form(self) -> Form {

@@ -142,11 +142,16 @@ fn put(path: &[&str], parameters: Parameters<'_>, body: &[u8]) -> Result<Option<
 fn delete(path: &[&str], parameters: Parameters<'_>) -> Result<Option<Change>, Error> {
     let is_permanent = parameters.is_set("permanent");
     Ok(Some(match *path {
-        ["subjects", name] => Change::DeleteSubject { subject: subject(name)?, is_permanent },
+        ["subjects", name] => Change::DeleteSubject {
+            subject: subject(name)?,
+            is_permanent,
+            expected: parameters.expected()?,
+        },
         ["subjects", name, "versions", number] => Change::DeleteVersion {
             subject: subject(name)?,
             selector: selector(number)?,
             is_permanent,
+            expected: parameters.expected()?,
         },
         ["config"] | ["config", _] => Change::DeleteConfig { subject: scope(&path[1..])? },
         ["mode"] | ["mode", _] => Change::DeleteMode { subject: scope(&path[1..])? },

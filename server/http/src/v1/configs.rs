@@ -18,6 +18,7 @@ use super::context::{Context, catch_up, require};
 use super::error::{ApiError, RecordLoss};
 use super::extract::{Json, Path};
 use super::topics::{existing, guard, require_quorum};
+use super::{expected, typed};
 use crate::Shared;
 use crate::relay::Operation;
 use jangbu_base::config::kafka::{
@@ -91,7 +92,7 @@ enum ConfigSource {
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 struct ConfigChanges {
-    /// New values by name; null removes the override.
+    /// New values by name; null removes the override. Durations and sizes may have a unit, as in `7d` and `1GiB`.
     configs: BTreeMap<String, Option<String>>,
     /// Make the change even if it deletes existing records.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -99,6 +100,13 @@ struct ConfigChanges {
     /// Only validate the change and report its losses.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     dry_run: bool,
+    /// Refuse the change unless these configs have these overrides on this resource now. Null is none, or a sensitive one.
+    // The contacted node checks it, because a broker of the previous release refuses the field.
+    #[serde(default, skip_serializing)]
+    expected_overrides: BTreeMap<String, Option<String>>,
+    /// Only for a topic: refuse the change unless it has this id.
+    #[serde(default, skip_serializing)]
+    expected_topic_id: Option<String>,
 }
 
 /// Lists a topic's configs.
@@ -126,7 +134,7 @@ async fn alter_topic_configs(
     Path(name): Path<String>,
     Json(changes): Json<ConfigChanges>,
 ) -> Result<Json<Configs>, ApiError> {
-    let losses = changes.apply(&context, RESOURCE_TOPIC, &name).await?;
+    let losses = changes.without_units()?.apply(&context, RESOURCE_TOPIC, &name).await?;
     let configs = topic_configs(&context, &name).await?;
     Ok(Json(configs.shown(&context, Resource::Topic(&name), losses)))
 }
@@ -157,7 +165,7 @@ async fn alter_group_configs(
     Path(id): Path<String>,
     Json(changes): Json<ConfigChanges>,
 ) -> Result<Json<Configs>, ApiError> {
-    let losses = changes.apply(&context, RESOURCE_GROUP, &id).await?;
+    let losses = changes.without_units()?.apply(&context, RESOURCE_GROUP, &id).await?;
     Ok(Json(group_configs(&context, &id).shown(&context, Resource::Group(&id), losses)))
 }
 
@@ -191,17 +199,17 @@ async fn alter_broker_configs(
 ) -> Result<Json<Configs>, ApiError> {
     require(&context.access, AlterConfigs, Resource::Cluster)?;
     registered(&context.broker, id)?;
-    let name = id.to_string();
+    let (name, changes) = (id.to_string(), changes.without_units()?);
     if changes.wish(RESOURCE_BROKER, &name).is_only(DRAINING)
         && down_brokers(&context.broker).contains(&id)
     {
         let losses = changes.apply(&context, RESOURCE_BROKER, &name).await?;
-        let image = context.broker.controller.image();
-        let (own, every) = (image.set_on(Some(id)), image.set_on(None));
-        let mut configs = broker_configs(BrokerConfigs { own, every, ..BrokerConfigs::default() });
-        configs.configs.retain(|entry| entry.source == ConfigSource::Broker);
-        return Ok(Json(configs.shown(&context, Resource::Cluster, losses)));
+        return Ok(Json(broker_overrides(&context, id).shown(&context, Resource::Cluster, losses)));
     }
+    if !changes.expected_overrides.is_empty() {
+        require_quorum(&context.broker).await?;
+    }
+    changes.check_expected(&context, RESOURCE_BROKER, &name).await?;
     let (configs, _) =
         context.call(id, AlterBroker { changes }, Bytes::new(), ALTER_TIMEOUT).await?;
     Ok(Json(configs))
@@ -227,7 +235,7 @@ async fn alter_cluster_configs(
     context: Context,
     Json(changes): Json<ConfigChanges>,
 ) -> Result<Json<Configs>, ApiError> {
-    let losses = changes.apply(&context, RESOURCE_BROKER, "").await?;
+    let losses = changes.without_units()?.apply(&context, RESOURCE_BROKER, "").await?;
     Ok(Json(cluster_configs(own_configs(&context)).shown(&context, Resource::Cluster, losses)))
 }
 
@@ -264,6 +272,40 @@ impl Operation for AlterBroker {
 }
 
 impl ConfigChanges {
+    fn without_units(mut self) -> Result<Self, ApiError> {
+        typed::remove_units(&mut self.configs, Option::as_mut)?;
+        Ok(self)
+    }
+
+    async fn check_expected(
+        &self,
+        context: &Context,
+        resource_type: i8,
+        name: &str,
+    ) -> Result<(), ApiError> {
+        let topic_id = self.expected_topic_id.as_deref();
+        if resource_type == RESOURCE_TOPIC {
+            expected::topic(&context.broker, name, topic_id)?;
+        } else if topic_id.is_some() {
+            return Err(ApiError::invalid("expected_topic_id applies only to a topic"));
+        }
+        if self.expected_overrides.is_empty() {
+            return Ok(());
+        }
+        let (now, level) = match (resource_type, name.parse()) {
+            (RESOURCE_TOPIC, _) => (topic_configs(context, name).await?, ConfigSource::Topic),
+            (RESOURCE_GROUP, _) => (group_configs(context, name), ConfigSource::Group),
+            (_, Ok(id)) => (broker_overrides(context, id), ConfigSource::Broker),
+            (_, Err(_)) => (cluster_configs(own_configs(context)), ConfigSource::Cluster),
+        };
+        for (key, value) in &self.expected_overrides {
+            let found = now.configs.iter().find(|it| it.name == *key && it.source == level);
+            let found = found.and_then(|entry| entry.value.as_ref());
+            expected::check(Some(value.as_ref()), found, || format!("{key:.249} has changed"))?;
+        }
+        Ok(())
+    }
+
     fn wish<'a>(&'a self, resource_type: i8, name: &'a str) -> Wish<'a> {
         let edits = self.configs.iter().map(|(name, value)| Edit {
             name,
@@ -286,6 +328,7 @@ impl ConfigChanges {
         authorize(access, AlterConfigs, resource_type, name)?;
         require_quorum(broker).await?;
         change(broker, access, &wish, true).await?;
+        self.check_expected(context, resource_type, name).await?;
         let changes = match resource_type {
             RESOURCE_TOPIC => guard::of_topic(context, name, &self.configs, false),
             RESOURCE_BROKER => guard::of_defaults(context, &self.configs, !name.is_empty()),
@@ -293,6 +336,8 @@ impl ConfigChanges {
         };
         let losses = guard::check(context, changes, self.accept_loss, self.dry_run).await?;
         if losses.is_none() {
+            // Counting the losses takes time.
+            self.check_expected(context, resource_type, name).await?;
             change(broker, access, &wish, false).await?;
         }
         Ok(losses)
@@ -327,6 +372,15 @@ fn broker_configs(mut broker: BrokerConfigs) -> Configs {
     let rows = describe_broker(&broker, &ALL);
     broker.own.clear();
     Configs::new(rows, describe_broker(&broker, &ALL))
+}
+
+/// The overrides of any broker, which need not be up.
+fn broker_overrides(context: &Context, id: i32) -> Configs {
+    let image = context.broker.controller.image();
+    let (own, every) = (image.set_on(Some(id)), image.set_on(None));
+    let mut configs = broker_configs(BrokerConfigs { own, every, ..BrokerConfigs::default() });
+    configs.configs.retain(|entry| entry.source == ConfigSource::Broker);
+    configs
 }
 
 fn cluster_configs(mut broker: BrokerConfigs) -> Configs {

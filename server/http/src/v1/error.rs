@@ -9,6 +9,7 @@ use kafka_protocol::ResponseError;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use super::advice::Messages;
 use super::cluster::links::LinkFinding;
 use jangbu_broker::error_codes::denial_message;
 use jangbu_broker::topics::Refusal;
@@ -140,7 +141,7 @@ impl Kind {
     }
 
     pub(crate) fn error(self, message: impl Into<String>) -> ApiError {
-        let mut message = message.into();
+        let mut message = message.into().without_flags();
         if let Some(end) = (MESSAGE_BYTES_MAX..message.len()).find(|i| message.is_char_boundary(*i))
         {
             message.replace_range(end.., "...");

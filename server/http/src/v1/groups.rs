@@ -8,20 +8,22 @@ mod file;
 pub mod list;
 pub mod redrive;
 pub(crate) mod reset;
+mod revision;
 mod share;
+pub(crate) mod unread;
 
 use axum::http::StatusCode;
 use bytes::Bytes;
 use kafka_protocol::ResponseError;
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
+use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use super::context::{Context, require};
 use super::coordinators::{self, Coordinated};
 use super::error::ApiError;
-use super::extract::Path;
+use super::extract::{Path, Query};
 use crate::Shared;
 use crate::relay::Operation;
 use jangbu_base::protocol::STRING_BYTES_MAX;
@@ -68,6 +70,13 @@ impl GroupProtocol {
     }
 }
 
+#[derive(Debug, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+struct Deletion {
+    /// Refuse the deletion unless the group has this `revision`.
+    expected_revision: Option<String>,
+}
+
 /// Delete a group and its offsets.
 ///
 /// Needs Delete on the group. A group with members or waiting dead letters gives 409.
@@ -76,14 +85,18 @@ impl GroupProtocol {
     path = "/groups/{group}",
     operation_id = "delete_group",
     tag = "groups",
-    params(("group" = String, Path, description = "The group id")),
+    params(("group" = String, Path, description = "The group id"), Deletion),
     responses((status = 204, description = "The group is deleted"))
 )]
-async fn delete_group(context: Context, Path(group): Path<String>) -> Result<StatusCode, ApiError> {
+async fn delete_group(
+    context: Context,
+    Path(group): Path<String>,
+    Query(Deletion { expected_revision }): Query<Deletion>,
+) -> Result<StatusCode, ApiError> {
     authorize(&context.access, acl::Operation::Delete, &group)?;
     mirror::check_group(&context.broker, &group)?;
     require_coordinators(&context, &group).await?;
-    coordinators::call(&context, DeleteGroup { group }).await?;
+    coordinators::call(&context, DeleteGroup { group, expected_revision }).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -91,6 +104,7 @@ async fn delete_group(context: Context, Path(group): Path<String>) -> Result<Sta
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct DeleteGroup {
     group: String,
+    expected_revision: Option<String>,
 }
 
 impl Operation for DeleteGroup {
@@ -98,6 +112,8 @@ impl Operation for DeleteGroup {
     type Output = ();
 
     async fn run(self, context: Context, _: Bytes) -> Result<((), Bytes), ApiError> {
+        let revision = self.expected_revision.as_deref();
+        revision::check(&context, acl::Operation::Delete, &self.group, revision).await?;
         let deleted = context.coordinators.groups.delete(&context.access, &self.group).await;
         deleted.map_err(|code| share::deletion_failure(&context, code, &self.group))?;
         Ok(((), Bytes::new()))

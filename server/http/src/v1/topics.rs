@@ -1,4 +1,4 @@
-//! `/topics`: lists, describes, creates, grows and deletes topics.
+//! `/topics`: lists, describes, creates, grows, trims and deletes topics.
 //!
 //! Not here: validation and audit events, which the Kafka port shares (`server/broker/src/topics/`); configs (`configs.rs`).
 
@@ -6,6 +6,7 @@ pub(crate) mod contents;
 pub(super) mod guard;
 pub(crate) mod offsets;
 mod summary;
+pub(crate) mod trim;
 
 pub(super) use self::summary::topic_id;
 
@@ -24,6 +25,7 @@ use super::context::{Context, catch_up, require};
 use super::error::{ApiError, RecordLoss};
 use super::extract::{Json, Path, Query};
 use super::page::{Page, Paging, matches};
+use super::{expected, typed};
 use crate::Shared;
 use jangbu_base::security::acl::{Operation, Resource};
 use jangbu_broker::Broker;
@@ -38,6 +40,7 @@ pub(super) fn routes() -> OpenApiRouter<Shared> {
         .routes(routes!(list_topics, create_topic))
         .routes(routes!(get_topic, delete_topic))
         .routes(routes!(list_partitions, add_partitions))
+        .routes(routes!(trim::trim_topic))
 }
 
 #[derive(Debug, Deserialize, IntoParams)]
@@ -96,6 +99,7 @@ struct NewTopic {
     partitions: Option<i32>,
     #[schema(minimum = 1, maximum = 32767)]
     replication_factor: Option<i16>,
+    /// Durations and sizes may have a unit, as in `7d` and `1GiB`.
     configs: Option<BTreeMap<String, String>>,
 }
 
@@ -111,6 +115,17 @@ struct PartitionCount {
     /// Only validate the change and report its losses.
     #[serde(default)]
     dry_run: bool,
+    /// Refuse the change unless the topic has this id.
+    expected_topic_id: Option<String>,
+    /// Refuse the change unless the topic has this many partitions.
+    expected_count: Option<usize>,
+}
+
+#[derive(Debug, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+struct Deletion {
+    /// Refuse the deletion unless the topic has this id.
+    expected_topic_id: Option<String>,
 }
 
 /// A topic after it has grown, or as it is after a dry run.
@@ -161,9 +176,12 @@ async fn list_topics(
     responses((status = 201, description = "The new topic", body = TopicSummary)))]
 async fn create_topic(
     context: Context,
-    Json(new): Json<NewTopic>,
+    Json(mut new): Json<NewTopic>,
 ) -> Result<(StatusCode, Json<TopicSummary>), ApiError> {
     let (broker, access) = (&context.broker, &context.access);
+    if let Some(configs) = &mut new.configs {
+        typed::remove_units(configs, |value| Some(value))?;
+    }
     let configs = new.configs.iter().flatten();
     let spec = Spec {
         name: &new.name,
@@ -201,13 +219,18 @@ async fn get_topic(
 ///
 /// Needs Delete on the topic or on the cluster.
 #[utoipa::path(delete, path = "/topics/{topic}", operation_id = "delete_topic", tag = "topics",
-    params(("topic" = String, Path)),
+    params(("topic" = String, Path), Deletion),
     responses((status = 204, description = "The topic is deleted")))]
-async fn delete_topic(context: Context, Path(name): Path<String>) -> Result<StatusCode, ApiError> {
+async fn delete_topic(
+    context: Context,
+    Path(name): Path<String>,
+    Query(Deletion { expected_topic_id }): Query<Deletion>,
+) -> Result<StatusCode, ApiError> {
     let (broker, access) = (&context.broker, &context.access);
     deletion::authorize(access, Operation::Delete, &name)?;
     require_quorum(broker).await?;
     let topic = deletion::find(broker, access, &name)?.ok_or_else(|| missing(&name))?;
+    expected::check_topic(expected_topic_id.as_deref(), &topic)?;
     let mut quota = context.mutation_quota();
     let deleted = deletion::delete(broker, access, &topic, &mut quota).await;
     deleted.map_err(|refusal| refused(refusal, &quota))?;
@@ -246,7 +269,12 @@ async fn add_partitions(
     let (broker, access) = (&context.broker, &context.access);
     require(access, Operation::Alter, Resource::Topic(&name))?;
     require_quorum(broker).await?;
-    let growth = Growth { name: &name, count: wanted.count, assignments: None };
+    let seen = expected::topic(broker, &name, wanted.expected_topic_id.as_deref())?;
+    if let Some(count) = seen.as_ref().map(|topic| topic.partitions.len()) {
+        let what = || format!("the partition count of topic {name} is now {count}");
+        expected::check(wanted.expected_count, count, what)?;
+    }
+    let growth = Growth { name: &name, count: wanted.count, assignments: None, seen };
     let mut quota = context.mutation_quota();
     let validated = growth::add_partitions(broker, access, &growth, true, &mut quota).await;
     validated.map_err(|refusal| refused(refusal, &quota))?;

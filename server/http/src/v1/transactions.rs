@@ -15,15 +15,17 @@ use utoipa_axum::routes;
 use super::context::{Context, require};
 use super::coordinators::{self, Coordinated, Share};
 use super::error::ApiError;
+use super::expected;
 use super::extract::{Json, Path, Query};
 use super::groups::detail::TopicPartitions;
 use super::page::{Page, Paging, matches};
 use crate::Shared;
 use crate::relay::Operation;
+use jangbu_base::protocol::version;
 use jangbu_base::security::acl::{self, Resource};
 use jangbu_broker::access::Access;
 use jangbu_broker::topics::TRANSACTIONS_TOPIC;
-use jangbu_coordinator::transactions::{self, State};
+use jangbu_coordinator::transactions::{self, Expected, Producer, State};
 
 /// The JSON of a transaction without its id and topics.
 const TRANSACTION_BYTES: usize = 160;
@@ -151,6 +153,27 @@ async fn describe_transaction(
     coordinators::call(&context, DescribeTransaction { id }).await.map(Json)
 }
 
+/// The transaction that an abort is meant for. Each parameter that is given must match.
+#[derive(Debug, Clone, Copy, Default, Serialize, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+struct Identity {
+    /// Refuse the abort unless the transaction has this `producer_id`.
+    #[serde(rename = "expected_producer_id")]
+    producer_id: Option<i64>,
+    /// Likewise for `producer_epoch`.
+    #[serde(rename = "expected_producer_epoch")]
+    producer_epoch: Option<i16>,
+    /// Likewise for `start_time_ms`, which tells apart the transactions of one epoch.
+    #[serde(rename = "expected_start_time_ms")]
+    started_ms: Option<i64>,
+}
+
+impl From<Identity> for Expected {
+    fn from(Identity { producer_id, producer_epoch, started_ms }: Identity) -> Self {
+        Self { producer_id, producer_epoch, started_ms }
+    }
+}
+
 /// Abort the ongoing transaction.
 ///
 /// The effect is that of a transaction timeout: the producer's epoch is bumped, so it cannot commit. Needs Write on the
@@ -160,15 +183,24 @@ async fn describe_transaction(
     path = "/transactions/{id}/abort",
     operation_id = "abort_transaction",
     tag = "transactions",
-    params(("id" = String, Path, description = "The transactional id")),
+    params(("id" = String, Path, description = "The transactional id"), Identity),
     responses((status = 204, description = "The transaction is aborted"))
 )]
 async fn abort_transaction(
     context: Context,
     Path(id): Path<String>,
+    Query(identity): Query<Identity>,
 ) -> Result<StatusCode, ApiError> {
     admit(&context, acl::Operation::Write, &id).await?;
-    coordinators::call(&context, AbortTransaction { id }).await?;
+    // A coordinator of the previous release ignores the identity.
+    if context.broker.controller.image().metadata_version < version::CURRENT {
+        let now = coordinators::call(&context, DescribeTransaction { id: id.clone() }).await?;
+        let producer = Producer { id: now.producer_id, epoch: now.producer_epoch };
+        if !Expected::from(identity).matches(producer, now.start_time_ms.unwrap_or(-1)) {
+            return Err(failure(ResponseError::InvalidProducerEpoch, &id));
+        }
+    }
+    coordinators::call(&context, AbortTransaction { id, identity }).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -193,6 +225,9 @@ fn failure(code: ResponseError, id: &str) -> ApiError {
         ResponseError::InvalidTxnState => {
             ApiError::conflict(format!("transactional id '{id:.249}' has no ongoing transaction"))
         }
+        ResponseError::InvalidProducerEpoch => expected::changed(format!(
+            "that transaction of '{id:.249}' has ended, and another one has begun"
+        )),
         _ => code.into(),
     }
 }
@@ -270,6 +305,8 @@ impl Operation for DescribeTransaction {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct AbortTransaction {
     id: String,
+    #[serde(default)]
+    identity: Identity,
 }
 
 impl Coordinated for AbortTransaction {
@@ -288,7 +325,8 @@ impl Operation for AbortTransaction {
     async fn run(self, context: Context, _: Bytes) -> Result<((), Bytes), ApiError> {
         let id = self.id.as_str();
         authorize(&context.access, acl::Operation::Write, id)?;
-        let aborted = context.coordinators.transactions.call(id, transactions::Operation::Abort);
+        let abort = transactions::Operation::Abort(self.identity.into());
+        let aborted = context.coordinators.transactions.call(id, abort);
         aborted.await.map_err(|code| failure(code, id))?;
         context.access.changed("abort_transaction", id, "");
         let _ = tokio::time::timeout(MARKERS_TIMEOUT, markers_written(&context, id)).await;

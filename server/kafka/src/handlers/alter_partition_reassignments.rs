@@ -16,7 +16,7 @@ use kafka_protocol::protocol::StrBytes;
 use crate::call::Call;
 use jangbu_broker::Broker;
 use jangbu_broker::topics;
-use jangbu_broker::topics::movement::reassign;
+use jangbu_broker::topics::movement::{Move, reassign};
 
 /// The first version that tells whether the number of replicas may change.
 const VERSION_FACTOR: i16 = 1;
@@ -39,7 +39,9 @@ pub(crate) async fn handle(
                 .with_partition_index(asked.partition_index);
             let ids: Option<Vec<_>> = asked.replicas.map(|ids| ids.iter().map(|id| id.0).collect());
             let (index, ids) = (asked.partition_index, ids.as_deref());
-            let moved = reassign(broker, call.access(), &topic.name, index, ids, may_change_factor);
+            let wish =
+                Move { topic: &topic.name, index, replicas: ids, may_change_factor, seen: None };
+            let moved = reassign(broker, call.access(), wish);
             partitions.push(match moved.await {
                 Ok(()) => {
                     factors.extend(ids.map(<[i32]>::len));

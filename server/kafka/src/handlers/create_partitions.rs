@@ -55,5 +55,5 @@ fn growth(asked: &CreatePartitionsTopic) -> Growth<'_> {
     let assignments = asked.assignments.as_ref().map(|assignments| {
         assignments.iter().map(|a| a.broker_ids.iter().map(|id| id.0).collect()).collect()
     });
-    Growth { name: asked.name.as_str(), count: asked.count, assignments }
+    Growth { name: asked.name.as_str(), count: asked.count, assignments, seen: None }
 }

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use jangbu_engine::Offset;
 use kafka_protocol::ResponseError;
-use kafka_protocol::messages::delete_records_request::DeleteRecordsPartition;
 use kafka_protocol::messages::delete_records_response::{
     DeleteRecordsPartitionResult, DeleteRecordsTopicResult,
 };
@@ -15,10 +14,8 @@ use tokio::time::Instant;
 
 use crate::call::Call;
 use jangbu_base::security::acl::{Operation, Resource};
-use jangbu_broker::error_codes::partition_code;
-use jangbu_broker::topics::{is_internal, mirror};
-use jangbu_broker::{Broker, Lookup};
-use jangbu_controller::Topic;
+use jangbu_broker::Broker;
+use jangbu_broker::topics::trimming::trim;
 
 /// Some do not want to wait; what a majority does at once is done then.
 const TIMEOUT_MIN: Duration = Duration::from_secs(1);
@@ -38,15 +35,15 @@ pub(crate) async fn handle(
         let topic = broker.topic(&asked.name);
         let mut partitions = Vec::with_capacity(asked.partitions.len());
         for partition in &asked.partitions {
-            let deleted = match allowed {
-                Ok(()) => delete(broker, topic.as_deref(), partition, deadline).await,
-                Err(code) => Err(code),
+            let (index, offset) = (partition.partition_index, partition.offset);
+            let offset = (offset != ALL).then_some(Offset(offset));
+            let deleted = match (allowed, &topic) {
+                (Err(code), _) => Err(code),
+                (Ok(()), None) => Err(ResponseError::UnknownTopicOrPartition),
+                (Ok(()), Some(topic)) => {
+                    trim(broker, call.access(), topic, index, offset, deadline).await
+                }
             };
-            if let Ok(Offset(start)) = deleted {
-                let detail =
-                    format!("partition={}, log_start_offset={start}", partition.partition_index);
-                call.access().changed("delete_records", &asked.name, &detail);
-            }
             let result = DeleteRecordsPartitionResult::default()
                 .with_partition_index(partition.partition_index);
             partitions.push(match deleted {
@@ -59,31 +56,4 @@ pub(crate) async fn handle(
         );
     }
     DeleteRecordsResponse::default().with_topics(topics)
-}
-
-async fn delete(
-    broker: &Broker,
-    topic: Option<&Topic>,
-    asked: &DeleteRecordsPartition,
-    deadline: Instant,
-) -> Result<Offset, ResponseError> {
-    let topic = topic.ok_or(ResponseError::UnknownTopicOrPartition)?;
-    if is_internal(&topic.name) {
-        return Err(ResponseError::InvalidTopicException);
-    }
-    mirror::check_writable(topic).map_err(|refusal| refusal.code)?;
-    let partition = match broker.partition(topic, asked.partition_index) {
-        Lookup::Here(partition) => partition,
-        Lookup::Fenced => return Err(ResponseError::KafkaStorageError),
-        Lookup::Elsewhere => return Err(ResponseError::NotLeaderOrFollower),
-        Lookup::Unknown => return Err(ResponseError::UnknownTopicOrPartition),
-    };
-    if topic.settings.compact && !topic.settings.deletes_old_records {
-        return Err(ResponseError::PolicyViolation);
-    }
-    let offset = (asked.offset != ALL).then_some(Offset(asked.offset));
-    match tokio::time::timeout_at(deadline, partition.delete_before(offset)).await {
-        Ok(moved) => moved.map_err(|error| partition_code(&error)),
-        Err(_) => Err(ResponseError::RequestTimedOut),
-    }
 }

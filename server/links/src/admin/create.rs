@@ -126,7 +126,7 @@ impl Links {
             )));
         } else if !request.source_cluster_id.is_empty() && request.source_cluster_id != *id {
             return Err(refuse(format!(
-                "{source} is not the cluster whose link is reversed; give that one's brokers with --address"
+                "{source} is not the cluster whose link is reversed; give that one's brokers (--address)"
             )));
         } else if spec.replication_factor > 0 {
             topics::assign(broker, spec.replication_factor as usize, &[], 1)?;
@@ -198,7 +198,9 @@ async fn store(draft: &Runner, request: &Request, layout: &Layout) -> Result<(),
 fn check_replacement(existing: &Runner, request: &Request, spec: &Spec) -> Result<(), Refusal> {
     let is_creation = request.action() == Action::Create;
     if is_creation && existing.link.spec != *spec {
-        Err(refuse("it exists with another definition; use --replace to change it"))
+        Err(refuse(
+            "it exists with another definition; choose another name (--replace changes this link)",
+        ))
     } else if existing.is_ended() && (is_creation || is_reversal(request)) {
         Err(refuse("a promoted link has this name; delete it first"))
     } else {

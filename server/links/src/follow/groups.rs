@@ -374,9 +374,14 @@ fn waiting(
     is_kept: bool,
 ) -> Option<Finding> {
     let (topic, reason) = (promoted?, mirror.map(|it| format!("also reads the mirror {it}")));
-    let reason = reason.or(is_kept.then(|| "is named by --keep-group".to_owned()))?;
+    let reason = reason.or(is_kept.then(|| "stays with the source (--keep-group)".to_owned()))?;
     let detail = format!("group {id} stays read-only after the promotion of {topic}: it {reason}");
-    Some(finding(Cause::MirroredGroup, id, &detail, "promote the topic again with --group"))
+    Some(finding(
+        Cause::MirroredGroup,
+        id,
+        &detail,
+        "promote the topic again, and hand the group over (--group)",
+    ))
 }
 
 fn held_back(reason: &str, age: Duration) -> Option<Finding> {

@@ -49,7 +49,7 @@ pub(super) fn unmatched(noun: &str, patterns: &[String], names: &BTreeSet<&str>)
 fn hidden(pattern: &str) -> Finding {
     let which = if pattern == "*" { "some topics".to_owned() } else { format!("topic {pattern}") };
     let detail = format!("ACLs of the source may hide {which} from the link");
-    let remedy = "grant its user Describe, or narrow the link with --topic or --exclude-topic";
+    let remedy = "grant its user Describe, or narrow the link's topics (--topic, --exclude-topic)";
     finding(Cause::HiddenTopic, pattern, &detail, remedy)
 }
 

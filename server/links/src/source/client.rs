@@ -40,7 +40,7 @@ fn explain(error: Error) -> String {
         (Some(SecurityFailure::Authentication), _) => "; check the login in the link's credentials",
         (Some(_), _) => "; the link's user needs that permission on the source",
         (None, Error::Disconnected { .. }) => {
-            "; the source may be down, or need --credentials for TLS or SASL"
+            "; the source may be down, or need credentials (--credentials) for TLS or SASL"
         }
         _ => "",
     };

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use jangbu_cli::{GrowArgs, TrimArgs};
 use jangbu_client::{ErrorCode, Execution, Position, TopicPartition};
 use jangbu_terminal::output;
+use jangbu_wire::trim::Until;
 use serde_json::json;
 
 use super::{connect, warning};
@@ -38,22 +39,21 @@ pub(super) async fn trim(args: &TrimArgs, json: bool) -> anyhow::Result<()> {
     let wanted = only.cloned().unwrap_or_else(|| all.collect());
     let places: Vec<TopicPartition> =
         wanted.iter().map(|number| TopicPartition::new(topic.as_str(), *number)).collect();
+    let until = match (args.before_offset, args.before_time) {
+        (Some(offset), _) => Until::Offset(offset),
+        (None, Some(time)) => Until::Time(time.0),
+        (None, None) => Until::End,
+    };
     let mut before = BTreeMap::new();
     for place in places {
-        let offset = match (args.before_offset, args.before_time) {
-            (Some(offset), _) => {
-                // Of partitions that are shorter, or begin behind it already, as much goes as there is.
-                let begin = client.offset(topic, place.partition, Position::Earliest).await?;
-                let end = client.offset(topic, place.partition, Position::Latest).await?;
-                Some(offset.clamp(begin, end))
-            }
-            (None, Some(time)) => {
-                let at = Position::Timestamp(time.0);
-                Some(client.offset(topic, place.partition, at).await?)
-            }
-            (None, None) => None,
+        let offset = |position| client.offset(topic, place.partition, position);
+        // Looked up first, so that the bounds cover what was found.
+        let at_time = match until.time_ms() {
+            Some(time_ms) => Some(offset(Position::Timestamp(time_ms)).await?),
+            None => None,
         };
-        before.insert(place, offset);
+        let log = offset(Position::Earliest).await?..offset(Position::Latest).await?;
+        before.insert(place, Some(until.cut(&log, at_time)));
     }
     let begin = client.delete_records(&before).await.map_err(|error| match error.code() {
         Some(ErrorCode::PolicyViolation) => anyhow::Error::new(error)

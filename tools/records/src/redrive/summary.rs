@@ -13,12 +13,15 @@ use serde_json::{Value, json};
 
 use super::letter::Source;
 use super::progress_group;
+use super::scope::Scope;
 
 /// Letters without a source that are named.
 const GONE_MAX: usize = 20;
 
 #[derive(Default)]
 pub(super) struct Summary {
+    /// What was waiting when the run began.
+    pub(super) scope: Scope,
     pub(super) redriven: u64,
     /// Those of `redriven` that were parked, and those that were only returned with them.
     pub(super) parked: u64,

@@ -35,7 +35,7 @@ fn quotas_are_set_with_units_listed_and_deleted() {
 fn a_name_that_resembles_the_default_is_literal_and_gets_a_warning() {
     let broker = Broker::jangbu();
     let set = broker.run(&["quota", "set", "--name", "user=<Default>", "producer_byte_rate=1kB"]);
-    assert!(error(&set).contains("use --default user"), "{set:?}");
+    assert!(error(&set).contains("(--default user)"), "{set:?}");
     assert_eq!(set.stdout, b"set producer_byte_rate of user=\"<Default>\" to 1000\n");
     assert_eq!(broker.ok(&["quota", "list", "--default", "user"]), "");
     broker.ok(&["quota", "delete", "--name", "user=<Default>"]);

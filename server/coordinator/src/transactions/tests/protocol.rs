@@ -62,14 +62,15 @@ fn init_aborts_the_ongoing_transaction_with_a_bumped_epoch_and_must_be_repeated(
 #[test]
 fn an_operator_aborts_only_an_ongoing_transaction_and_its_producer_cannot_commit() {
     let (mut world, producer) = World::at_epoch(0);
-    assert_eq!(world.call_for("other", &Operation::Abort), Err(InvalidProducerIdMapping));
-    assert_eq!(world.call(&Operation::Abort), Err(InvalidTxnState));
+    let abort = Operation::Abort(crate::transactions::Expected::default());
+    assert_eq!(world.call_for("other", &abort), Err(InvalidProducerIdMapping));
+    assert_eq!(world.call(&abort), Err(InvalidTxnState));
     world.begin(producer);
-    assert_eq!(world.grant(&Operation::Abort), bumped(producer));
+    assert_eq!(world.grant(&abort), bumped(producer));
     world.settle();
     assert_eq!(world.call(&end(producer, true, false)), Err(ProducerFenced));
     assert_eq!(world.call(&end(producer, true, true)), Err(InvalidTxnState));
-    assert_eq!(world.call(&Operation::Abort), Err(InvalidTxnState));
+    assert_eq!(world.call(&abort), Err(InvalidTxnState));
     assert_eq!(world.state(), State::CompleteAbort);
 }
 

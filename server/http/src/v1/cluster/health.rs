@@ -53,8 +53,10 @@ struct HealthCheck {
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 struct HealthFinding {
     status: HealthStatus,
+    #[serde(serialize_with = "crate::v1::advice::plain")]
     reason: String,
     #[schema(required)]
+    #[serde(serialize_with = "crate::v1::advice::plain")]
     remedy: Option<String>,
     /// The brokers that cause it.
     brokers: Vec<i32>,

@@ -42,6 +42,7 @@ struct ClusterLink {
     /// Of the partition that is furthest behind.
     lag_ms: u64,
     /// What currently cannot be copied, and why.
+    #[serde(serialize_with = "crate::v1::advice::plain")]
     problems: Vec<String>,
     /// Everything that a failover would not preserve, or that could not be checked. It includes the problems.
     not_protected: Vec<LinkFinding>,
@@ -59,7 +60,9 @@ pub(crate) struct LinkFinding {
     cause: String,
     /// Of the topic, group, principal, subject or filter; empty for the whole link.
     name: String,
+    #[serde(serialize_with = "crate::v1::advice::plain")]
     detail: String,
+    #[serde(serialize_with = "crate::v1::advice::plain")]
     remedy: String,
     /// `warning`, or `notice` for what may be intended or is waived.
     severity: String,
@@ -83,6 +86,7 @@ struct MirrorTopic {
     lag_ms: u64,
     /// Why it has failed, or what keeps it from following its source.
     #[schema(required)]
+    #[serde(serialize_with = "crate::v1::advice::plain")]
     problem: Option<String>,
 }
 
@@ -157,6 +161,7 @@ enum LinkAction {
 #[derive(Debug, Serialize, ToSchema)]
 pub(super) struct LinkChanged {
     /// Advice, and each finding as a sentence.
+    #[serde(serialize_with = "crate::v1::advice::plain")]
     warnings: Vec<String>,
     /// What the change leaves unprotected or gives up. The cause `pending-handover` means that it is incomplete; repeat it.
     findings: Vec<LinkFinding>,

@@ -7,19 +7,20 @@ use axum::http::StatusCode;
 use bytes::Bytes;
 use jangbu_engine::PartitionId;
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
+use utoipa::{IntoParams, ToSchema};
 
 use crate::relay::Operation;
 use crate::v1::context::{Context, require};
 use crate::v1::error::ApiError;
+use crate::v1::expected;
 use crate::v1::extract::{Json, Path, Query};
 use crate::v1::page::{Page, Paging};
-use crate::v1::topics::require_quorum;
+use crate::v1::topics::{require_quorum, topic_id};
 use jangbu_base::security::acl::Operation::{Alter, Describe};
 use jangbu_base::security::acl::Resource;
 use jangbu_broker::Broker;
 use jangbu_broker::topics::factor;
-use jangbu_broker::topics::movement::{Movement, reassign};
+use jangbu_broker::topics::movement::{Move, Movement, reassign};
 
 const TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -30,9 +31,12 @@ type Extent = Option<(i64, i64)>;
 #[derive(Debug, Serialize, ToSchema)]
 pub(super) struct Reassignment {
     topic: String,
+    topic_id: String,
     partition: i32,
     /// The target replicas, followed by those being removed.
     replicas: Vec<i32>,
+    /// The replicas once it has finished.
+    target_replicas: Vec<i32>,
     adding: Vec<i32>,
     removing: Vec<i32>,
     /// The share of the offsets that the slowest new replica has, from 0 to 1. Null if a broker does not respond.
@@ -75,7 +79,23 @@ pub(super) async fn list_reassignments(
 pub(super) struct NewReplicas {
     /// Broker ids, the preferred leader first.
     replicas: Vec<i32>,
+    /// Refuse the change unless the topic has this id.
+    expected_topic_id: Option<String>,
+    /// Refuse the change unless these are the partition's `target_replicas`, or its `replicas` if it is not moving.
+    expected_replicas: Option<Vec<i32>>,
 }
+
+#[derive(Debug, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(super) struct Cancellation {
+    /// Refuse the cancellation unless the topic has this id.
+    expected_topic_id: Option<String>,
+    /// Refuse the cancellation unless these are the `target_replicas`, separated by commas.
+    expected_replicas: Option<String>,
+}
+
+/// The topic id and the final replicas that a request expects.
+type Condition<'a> = (Option<&'a str>, Option<&'a [i32]>);
 
 /// Begins to reassign a partition.
 ///
@@ -86,10 +106,11 @@ pub(super) struct NewReplicas {
 pub(super) async fn reassign_partition(
     context: Context,
     Path((topic, partition)): Path<(String, i32)>,
-    Json(NewReplicas { replicas }): Json<NewReplicas>,
+    Json(new): Json<NewReplicas>,
 ) -> Result<StatusCode, ApiError> {
-    change(&context, &topic, partition, Some(&replicas)).await?;
-    factor::log_warning(&topic, replicas.len());
+    let condition = (new.expected_topic_id.as_deref(), new.expected_replicas.as_deref());
+    change(&context, &topic, partition, Some(&new.replicas), condition).await?;
+    factor::log_warning(&topic, new.replicas.len());
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -97,13 +118,20 @@ pub(super) async fn reassign_partition(
 ///
 /// Needs Alter on the cluster.
 #[utoipa::path(delete, path = "/reassignments/{topic}/{partition}", operation_id = "cancel_reassignment", tag = "cluster",
-    params(("topic" = String, Path), ("partition" = i32, Path)),
+    params(("topic" = String, Path), ("partition" = i32, Path), Cancellation),
     responses((status = 204, description = "The reassignment is cancelled")))]
 pub(super) async fn cancel_reassignment(
     context: Context,
     Path((topic, partition)): Path<(String, i32)>,
+    Query(query): Query<Cancellation>,
 ) -> Result<StatusCode, ApiError> {
-    change(&context, &topic, partition, None).await.map(|()| StatusCode::NO_CONTENT)
+    let parse = |list: &str| list.split(',').map(|id| id.trim().parse::<i32>()).collect();
+    let replicas: Option<Result<Vec<i32>, _>> = query.expected_replicas.as_deref().map(parse);
+    let invalid =
+        |_| ApiError::invalid("expected_replicas must be broker ids, separated by commas");
+    let replicas = replicas.transpose().map_err(invalid)?;
+    let condition = (query.expected_topic_id.as_deref(), replicas.as_deref());
+    change(&context, &topic, partition, None, condition).await.map(|()| StatusCode::NO_CONTENT)
 }
 
 async fn change(
@@ -111,10 +139,19 @@ async fn change(
     topic: &str,
     partition: i32,
     replicas: Option<&[i32]>,
+    (expected_id, expected_replicas): Condition<'_>,
 ) -> Result<(), ApiError> {
     require(access, Alter, Resource::Cluster)?;
     require_quorum(broker).await?;
-    Ok(reassign(broker, access, topic, partition, replicas, true).await?)
+    let found = expected::topic(broker, topic, expected_id)?;
+    let is_conditional = expected_id.is_some() || expected_replicas.is_some();
+    let seen = found.as_ref().and_then(|it| it.partition(partition)).filter(|_| is_conditional);
+    if let Some(heading) = seen.map(|placed| placed.heading()) {
+        let what = || format!("partition {topic}-{partition} is now assigned to {heading:?}");
+        expected::check(expected_replicas, heading, what)?;
+    }
+    let asked = Move { topic, index: partition, replicas, may_change_factor: true, seen };
+    Ok(reassign(broker, access, asked).await?)
 }
 
 /// The moving partitions with their group ids, by topic and number.
@@ -124,9 +161,16 @@ fn moving(broker: &Broker) -> Vec<(u32, Reassignment)> {
         let numbered = (0..).zip(&topic.partitions);
         for (partition, placed) in numbered.filter(|(_, placed)| placed.is_moving()) {
             let Movement { replicas, adding, removing } = Movement::of(placed);
-            let topic = topic.name.clone();
-            let item =
-                Reassignment { topic, partition, replicas, adding, removing, progress: None };
+            let item = Reassignment {
+                topic: topic.name.clone(),
+                topic_id: topic_id(topic.id),
+                partition,
+                replicas,
+                target_replicas: placed.heading().to_vec(),
+                adding,
+                removing,
+                progress: None,
+            };
             found.push((placed.group.0, item));
         }
     }

@@ -115,6 +115,7 @@ struct PendingRestore {
 #[derive(Debug, Serialize, ToSchema)]
 struct FailedRestore {
     id: String,
+    #[serde(serialize_with = "crate::v1::advice::plain")]
     reason: String,
 }
 

@@ -55,6 +55,9 @@ pub(crate) struct Group {
     #[serde(flatten)]
     delay: Delay,
     members: Vec<Member>,
+    /// Changes with the committed offsets; for `expected_revision`. Absent while the coordinator runs the previous release.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) revision: Option<String>,
     /// All partitions of the topics that it consumes or has committed offsets for, by topic and number. In a share group, only
     /// those that are assigned or have a start offset.
     pub(super) offsets: Vec<GroupOffset>,
@@ -189,6 +192,7 @@ impl Operation for DescribeGroup {
         };
         let (protocol, (mut description, backlogs)) = found.map_err(|code| failure(code, &id))?;
         let backlogs: HashMap<_, _> = backlogs.into_iter().map(|one| (one.id, one)).collect();
+        let revision = Some(super::revision::of(&description.overview));
         let mut warnings = Vec::from_iter(hide_denied(&context.access, &mut description));
         let Description { overview, assignor, members } = description;
         let is_share = overview.kind == GroupType::Share;
@@ -229,6 +233,7 @@ impl Operation for DescribeGroup {
             state: overview.state.to_owned(),
             protocol,
             assignor,
+            revision,
             coordinator: context.broker.id(),
             lag,
             delay,

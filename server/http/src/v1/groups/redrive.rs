@@ -58,6 +58,8 @@ pub struct Redrive {
     /// Counts, and changes nothing.
     #[serde(default)]
     pub dry_run: bool,
+    /// The `scope` of a dry run. Records that have failed since then stay, and the run is refused if any of its own are gone.
+    pub expected_scope: Option<String>,
 }
 
 /// What a redrive did.
@@ -85,6 +87,8 @@ pub(super) struct Redriven {
     /// Records that were sent although their original is gone, or the group's topics could not be checked.
     #[serde(default)]
     unverified: u64,
+    /// Names the records that were waiting, for `expected_scope`.
+    scope: String,
     /// False if the run ended after 20 s. Another one continues from there.
     #[serde(default)]
     complete: bool,

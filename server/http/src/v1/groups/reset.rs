@@ -11,13 +11,14 @@ use kafka_protocol::ResponseError;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::{authorize, detail, failure, share};
+use super::{authorize, detail, failure, revision, share};
 use crate::relay::Operation;
 use crate::v1::context::{Context, catch_up, require};
 use crate::v1::coordinators::{self, Coordinated};
 use crate::v1::error::ApiError;
 use crate::v1::extract::{Json, Path};
 use crate::v1::topics::{described, offsets};
+use crate::v1::typed::IntegerOrText;
 use jangbu_base::security::acl::{self, Resource};
 use jangbu_broker::topics::{OFFSETS_TOPIC, mirror};
 use jangbu_coordinator::groups::find_or_create;
@@ -27,8 +28,8 @@ use jangbu_coordinator::groups::find_or_create;
 #[serde(deny_unknown_fields)]
 pub(crate) struct OffsetReset {
     to: ResetTarget,
-    /// The offset, the time in Unix ms, or the number of records to shift by. Not for `earliest` and `latest`.
-    value: Option<i64>,
+    /// The offset, the time, or the number of records to shift by. Not for `earliest` and `latest`.
+    value: Option<IntegerOrText>,
     /// All partitions of this topic. Without it, every partition that has a committed offset.
     topic: Option<String>,
     /// Only these partitions of `topic`.
@@ -37,6 +38,8 @@ pub(crate) struct OffsetReset {
     /// Only for `offsets`, in place of the other fields. This applies exactly what a preview has shown.
     #[schema(min_items = 1)]
     offsets: Option<Vec<NewOffset>>,
+    /// Refuse the reset unless the group has this `revision`.
+    expected_revision: Option<String>,
 }
 
 /// The offset to commit for one partition.
@@ -67,6 +70,9 @@ pub(crate) struct OffsetChanges {
     /// False for a preview.
     applied: bool,
     changes: Vec<OffsetChange>,
+    /// That of the group before the reset; absent for a new group.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    revision: Option<String>,
 }
 
 /// The change to one partition.
@@ -113,8 +119,7 @@ pub(super) async fn preview_offsets(
     Path(group): Path<String>,
     Json(reset): Json<OffsetReset>,
 ) -> Result<Json<OffsetChanges>, ApiError> {
-    let changes = plan(&context, &group, &reset).await?;
-    Ok(Json(OffsetChanges { applied: false, changes }))
+    plan(&context, &group, &reset).await.map(Json)
 }
 
 /// Reset a group's offsets.
@@ -137,28 +142,34 @@ pub(super) async fn reset_offsets(
 ) -> Result<Json<OffsetChanges>, ApiError> {
     authorize(&context.access, acl::Operation::Read, &group)?;
     mirror::check_group(&context.broker, &group)?;
-    let changes = plan(&context, &group, &reset).await?;
-    let mut offsets = Vec::with_capacity(changes.len());
-    for OffsetChange { topic, partition, target, .. } in &changes {
+    let planned = plan(&context, &group, &reset).await?;
+    let mut offsets = Vec::with_capacity(planned.changes.len());
+    for OffsetChange { topic, partition, target, .. } in &planned.changes {
         require(&context.access, acl::Operation::Read, Resource::Topic(topic))?;
         offsets.push((topic.clone(), *partition, *target));
     }
     find_or_create(&context.broker).await?;
-    coordinators::call(&context, CommitOffsets { group, offsets }).await?;
-    Ok(Json(OffsetChanges { applied: true, changes }))
+    match reset.expected_revision {
+        None => coordinators::call(&context, CommitOffsets { group, offsets }).await?,
+        Some(revision) => {
+            let commit = CommitOffsets { group, offsets };
+            coordinators::call(&context, CommitOffsetsIf { commit, revision }).await?;
+        }
+    }
+    Ok(Json(OffsetChanges { applied: true, ..planned }))
 }
 
 async fn plan(
     context: &Context,
     group: &str,
     reset: &OffsetReset,
-) -> Result<Vec<OffsetChange>, ApiError> {
+) -> Result<OffsetChanges, ApiError> {
     let target = reset.target()?;
     let names_scope = reset.topic.is_some() || reset.offsets.is_some();
     let is_missing = |error: &ApiError| error.kafka_error() == Some(ResponseError::GroupIdNotFound);
-    let rows = match detail::describe(context, group).await {
-        Ok(group) => group.offsets,
-        Err(error) if is_missing(&error) && names_scope => Vec::new(),
+    let (rows, revision) = match detail::describe(context, group).await {
+        Ok(group) => (group.offsets, group.revision),
+        Err(error) if is_missing(&error) && names_scope => (Vec::new(), None),
         Err(error) => return Err(error),
     };
     let committed: BTreeMap<(String, i32), i64> = rows
@@ -204,7 +215,7 @@ async fn plan(
         let (end_offset, lag) = (bounds.end, gaps.count(target..bounds.end));
         changes.push(OffsetChange { topic, partition, current, target, end_offset, shift, lag });
     }
-    Ok(changes)
+    Ok(OffsetChanges { applied: false, changes, revision })
 }
 
 /// The sorted `partitions`, once each is known to exist.
@@ -241,7 +252,13 @@ async fn partitions_of(
 impl OffsetReset {
     fn target(&self) -> Result<Target, ApiError> {
         use ResetTarget::{Earliest, Latest, Offset, Offsets, Shift, Timestamp};
-        let message = match (self.to, self.value, self.partitions.as_deref()) {
+        let value = match (self.to, &self.value) {
+            (_, None) => None,
+            (_, Some(IntegerOrText::Number(number))) => Some(*number),
+            (Timestamp, Some(time)) => Some(time.time_ms()?),
+            (_, Some(_)) => return Err(ApiError::invalid("only a timestamp can be given as text")),
+        };
+        let message = match (self.to, value, self.partitions.as_deref()) {
             (Offsets, None, None) if self.topic.is_none() => return self.each(),
             (Offsets, ..) => "offsets cannot be combined with value, topic or partitions",
             _ if self.offsets.is_some() => r#"offsets needs "to": "offsets""#,
@@ -309,5 +326,31 @@ impl Operation for CommitOffsets {
             reset.map_err(|code| failure(code, &group))?;
         }
         Ok(((), Bytes::new()))
+    }
+}
+
+/// As [`CommitOffsets`], if the group has this revision. A repetition would be refused, so there is none.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct CommitOffsetsIf {
+    commit: CommitOffsets,
+    revision: String,
+}
+
+impl Coordinated for CommitOffsetsIf {
+    const TOPIC: &'static str = OFFSETS_TOPIC;
+    const IS_IDEMPOTENT: bool = false;
+
+    fn key(&self) -> &str {
+        self.commit.key()
+    }
+}
+
+impl Operation for CommitOffsetsIf {
+    const NAME: &'static str = "commit_offsets_if";
+    type Output = ();
+
+    async fn run(self, context: Context, payload: Bytes) -> Result<((), Bytes), ApiError> {
+        revision::check(&context, acl::Operation::Read, self.key(), Some(&self.revision)).await?;
+        self.commit.run(context, payload).await
     }
 }

@@ -76,6 +76,24 @@ struct Acl {
     permission: AclPermission,
 }
 
+/// An ACL that the cluster has.
+#[derive(Debug, Serialize, ToSchema)]
+struct StoredAcl {
+    #[serde(flatten)]
+    acl: Acl,
+    /// Why it may not match what was meant; absent if there is no reason.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    warnings: Vec<String>,
+}
+
+impl StoredAcl {
+    /// Other clients may have stored an ACL with a defect.
+    fn of(acl: &acl::Acl) -> Self {
+        let warnings = acl.defect().map_or_else(|| acl.slips(), |defect| vec![defect]);
+        Self { acl: Acl::of(acl), warnings }
+    }
+}
+
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 struct Listing {
@@ -83,6 +101,8 @@ struct Listing {
     q: Option<String>,
     /// Only ACLs of exactly this principal.
     principal: Option<String>,
+    /// Only ACLs that apply to this principal: its own, and those of its type's wildcard, such as `User:*`.
+    applies_to: Option<String>,
 }
 
 impl Acl {
@@ -116,8 +136,15 @@ impl Listing {
     fn selects(&self, acl: &acl::Acl) -> bool {
         let q = self.q.as_deref();
         self.principal.as_ref().is_none_or(|principal| *principal == acl.principal)
+            && self.applies_to.as_ref().is_none_or(|principal| applies_to(acl, principal))
             && (matches(q, &acl.principal) || matches(q, &acl.name))
     }
+}
+
+fn applies_to(acl: &acl::Acl, principal: &str) -> bool {
+    let wildcard = acl.principal.strip_suffix(":*");
+    acl.principal == principal
+        || wildcard.is_some_and(|kind| principal.split_once(':').is_some_and(|it| it.0 == kind))
 }
 
 fn admit(context: &Context, operation: Operation) -> Result<(), ApiError> {
@@ -134,20 +161,20 @@ fn admit(context: &Context, operation: Operation) -> Result<(), ApiError> {
     operation_id = "list_acls",
     tag = "security",
     params(Listing, Paging),
-    responses((status = 200, description = "A page of ACLs, by principal", body = Page<Acl>))
+    responses((status = 200, description = "A page of ACLs, by principal", body = Page<StoredAcl>))
 )]
 async fn list_acls(
     context: Context,
     Query(listing): Query<Listing>,
     Query(paging): Query<Paging>,
-) -> Result<Json<Page<Acl>>, ApiError> {
+) -> Result<Json<Page<StoredAcl>>, ApiError> {
     admit(&context, Operation::Describe)?;
     catch_up(&context.broker).await;
     let stored = Arc::clone(&context.broker.controller.image().acls);
     let listed = scan(move || {
         let selected = stored.iter().filter(|acl| listing.selects(acl)).collect();
         let Page { items, total, next_cursor, warnings } = paging.page(selected, Vec::new())?;
-        let items = items.into_iter().map(Acl::of).collect();
+        let items = items.into_iter().map(StoredAcl::of).collect();
         Ok(Json(Page { items, total, next_cursor, warnings }))
     });
     listed.await?
@@ -162,12 +189,12 @@ async fn list_acls(
     operation_id = "create_acl",
     tag = "security",
     request_body = Acl,
-    responses((status = 201, description = "The ACL is stored", body = Acl))
+    responses((status = 201, description = "The ACL is stored", body = StoredAcl))
 )]
 async fn create_acl(
     context: Context,
     Json(body): Json<Acl>,
-) -> Result<(StatusCode, Json<Acl>), ApiError> {
+) -> Result<(StatusCode, Json<StoredAcl>), ApiError> {
     admit(&context, Operation::Alter)?;
     let acl = body.parse()?;
     let is_stored = context.broker.controller.image().acls.contains(&acl);
@@ -175,7 +202,7 @@ async fn create_acl(
         return Err(ApiError::invalid(defect));
     }
     acls::create(&context.broker, &context.access, &[&acl]).await?;
-    Ok((StatusCode::CREATED, Json(body)))
+    Ok((StatusCode::CREATED, Json(StoredAcl::of(&acl))))
 }
 
 /// Delete an ACL.

@@ -15,6 +15,7 @@ use super::authorize;
 use crate::Shared;
 use crate::v1::context::{Context, catch_up};
 use crate::v1::error::ApiError;
+use crate::v1::expected;
 use crate::v1::extract::{Json, Path, Query};
 use crate::v1::page::{Page, Paging, matches};
 use jangbu_base::security::acl::Operation;
@@ -37,6 +38,8 @@ struct User {
     mechanisms: Vec<String>,
     /// Whether ACLs do not restrict it: it is the bootstrap user, or among the serving node's super users.
     is_super: bool,
+    /// Changes with the password; for `expected_revision`.
+    revision: String,
     /// Only after a password change: the Kafka connections that logged in with the user's password and stay open.
     #[serde(skip_serializing_if = "Option::is_none")]
     open_connections: Option<u64>,
@@ -55,6 +58,15 @@ struct Password {
     /// Whether to end the Kafka connections that logged in with the user's password, on every broker.
     #[serde(default)]
     disconnect: bool,
+    /// Refuse the change unless the user has this `revision`. An empty one stands for a user that does not exist.
+    expected_revision: Option<String>,
+}
+
+#[derive(Debug, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+struct Deletion {
+    /// Refuse the deletion unless the user has this `revision`.
+    expected_revision: Option<String>,
 }
 
 #[derive(Debug, Deserialize, IntoParams)]
@@ -65,12 +77,16 @@ struct Listing {
 }
 
 impl User {
-    fn new(context: &Context, name: &str, mechanisms: &[Mechanism], is_bootstrap: bool) -> Self {
+    fn new(context: &Context, name: &str, user: &scram::User) -> Self {
         let authorizer = &context.broker.security.authorizer;
         Self {
             name: name.to_owned(),
-            mechanisms: mechanisms.iter().map(|mechanism| mechanism.name().to_owned()).collect(),
-            is_super: is_bootstrap || authorizer.is_super_user(&Principal::user(name)),
+            mechanisms: mechanisms(user)
+                .iter()
+                .map(|mechanism| mechanism.name().to_owned())
+                .collect(),
+            is_super: user.is_super || authorizer.is_super_user(&Principal::user(name)),
+            revision: revision(user),
             open_connections: None,
             uncounted_brokers: None,
         }
@@ -79,6 +95,23 @@ impl User {
 
 fn mechanisms(user: &scram::User) -> Vec<Mechanism> {
     Mechanism::ALL.into_iter().filter(|mechanism| user.credential(*mechanism).is_some()).collect()
+}
+
+/// From the salts, which are random and public, so that it tells nothing of the password.
+fn revision(user: &scram::User) -> String {
+    expected::revision(user.sha256.iter().chain(&user.sha512).map(|it| &it.salt))
+}
+
+fn check_revision(
+    name: &str,
+    user: Option<&scram::User>,
+    wanted: Option<&str>,
+) -> Result<(), ApiError> {
+    expected::check(wanted, &user.map(revision).unwrap_or_default(), || match (user, wanted) {
+        (None, _) => format!("user '{name:.255}' has been deleted"),
+        (Some(_), Some("")) => format!("user '{name:.255}' already exists"),
+        (Some(_), _) => format!("user '{name:.255}' has a new password, or was created again"),
+    })
 }
 
 /// List users.
@@ -103,7 +136,7 @@ async fn list_users(
     let listed = users
         .iter()
         .filter(|(name, _)| matches(listing.q.as_deref(), name))
-        .map(|(name, user)| User::new(&context, name, &mechanisms(user), user.is_super));
+        .map(|(name, user)| User::new(&context, name, user));
     paging.page(listed.collect(), Vec::new()).map(Json)
 }
 
@@ -122,7 +155,7 @@ async fn list_users(
 async fn set_user(
     context: Context,
     Path(name): Path<String>,
-    Json(Password { password, disconnect }): Json<Password>,
+    Json(Password { password, disconnect, expected_revision }): Json<Password>,
 ) -> Result<Json<User>, ApiError> {
     let password = Zeroizing::new(password);
     authorize(&context, Operation::Alter)?;
@@ -139,16 +172,18 @@ async fn set_user(
         mechanism,
         credential: Some(credential),
     });
-    let was_super = users::current(&context.broker).await?.get(&name).map(|it| it.is_super);
+    let before = users::current(&context.broker).await?;
+    check_revision(&name, before.get(&name), expected_revision.as_deref())?;
     if disconnect {
         logins::check_can_end(&context.broker)?;
     }
     users::alter(&context.broker, &context.access, &[&first, &second]).await?;
-    let mut user = User::new(&context, &name, &Mechanism::ALL, was_super == Some(true));
+    let after = Arc::clone(&context.broker.controller.image().users);
+    let mut user = User::new(&context, &name, after.get(&name).ok_or_else(|| missing(&name))?);
     if disconnect {
         logins::end(&context.broker, &context.access, &name).await?;
         user.open_connections = Some(0);
-    } else if was_super.is_some() {
+    } else if before.get(&name).is_some() {
         let count = logins::count(&context.broker, &name).await;
         user.open_connections = Some(count.open);
         user.uncounted_brokers = Some(count.uncounted).filter(|ids| !ids.is_empty());
@@ -164,16 +199,25 @@ async fn set_user(
     path = "/users/{name}",
     operation_id = "delete_user",
     tag = "security",
-    params(("name" = String, Path, description = "The user name, without `User:`")),
+    params(("name" = String, Path, description = "The user name, without `User:`"), Deletion),
     responses((status = 204, description = "The user is deleted"))
 )]
-async fn delete_user(context: Context, Path(name): Path<String>) -> Result<StatusCode, ApiError> {
+async fn delete_user(
+    context: Context,
+    Path(name): Path<String>,
+    Query(Deletion { expected_revision }): Query<Deletion>,
+) -> Result<StatusCode, ApiError> {
     authorize(&context, Operation::Alter)?;
-    let stored = users::current(&context.broker).await?.get(&name).map(mechanisms);
-    let missing = || ApiError::not_found(format!("user '{name:.255}' does not exist"));
+    let users = users::current(&context.broker).await?;
+    let stored = users.get(&name).ok_or_else(|| missing(&name))?;
+    check_revision(&name, Some(stored), expected_revision.as_deref())?;
     let deletion = |mechanism| CredentialChange { user: name.clone(), mechanism, credential: None };
-    let changes: Vec<_> = stored.ok_or_else(missing)?.into_iter().map(deletion).collect();
+    let changes: Vec<_> = mechanisms(stored).into_iter().map(deletion).collect();
     let changes: Vec<&CredentialChange> = changes.iter().collect();
     users::alter(&context.broker, &context.access, &changes).await?;
     Ok(StatusCode::NO_CONTENT)
+}
+
+fn missing(name: &str) -> ApiError {
+    ApiError::not_found(format!("user '{name:.255}' does not exist"))
 }

@@ -67,6 +67,9 @@ pub(crate) struct PartitionSummary {
     #[schema(required)]
     leader: Option<i32>,
     replicas: Vec<i32>,
+    /// The replicas once a reassignment in progress has finished. Null without one.
+    #[schema(required)]
+    target_replicas: Option<Vec<i32>>,
     in_sync: Vec<i32>,
     offline: Vec<i32>,
     #[schema(required)]
@@ -186,6 +189,7 @@ fn partition(
         in_sync: replicas.in_sync.iter().copied().filter(|id| !down.contains(id)).collect(),
         offline: replicas.all.iter().copied().filter(is_offline).collect(),
         replicas: replicas.all.clone(),
+        target_replicas: placed.is_moving().then(|| placed.heading().to_vec()),
         start_offset: usage.map(|(bounds, _)| bounds.start),
         last_stable_offset: usage.map(|(bounds, _)| bounds.stable),
         end_offset: usage.map(|(bounds, _)| bounds.end),
