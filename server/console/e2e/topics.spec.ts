@@ -43,9 +43,9 @@ test('a topic is created, extended, configured and deleted', async ({ page, clus
 });
 
 test('a change that deletes records shows their number and asks', async ({ page, cluster }) => {
-  await cluster.createTopic('ledger', { configs: { 'retention.ms': '-1' } });
-  await cluster.produce('ledger', [{ partition: 0 }, { partition: 0 }]);
-  await page.goto('/ui/topics/ledger/configs');
+  await cluster.createTopic('journal', { configs: { 'retention.ms': '-1' } });
+  await cluster.produce('journal', [{ partition: 0 }, { partition: 0 }]);
+  await page.goto('/ui/topics/journal/configs');
   const retention = page.getByRole('row', { name: /^retention\.ms/ });
   await retention.getByRole('button').click();
   await field(page, 'Value').fill('30');

@@ -2,6 +2,7 @@
 
 mod parked;
 mod redrive;
+mod scope;
 
 use std::time::Duration;
 

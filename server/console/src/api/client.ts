@@ -1,7 +1,7 @@
 // Requests to the node that served the page. Every failure becomes an ApiError.
 import { setReachable, notifyUnauthenticated } from './connection';
 import { pathPrefix } from './prefix';
-import type { LinkFinding } from './types';
+import type { ErrorBody, LinkFinding } from './types';
 
 export class ApiError extends Error {
   /** `status` is 0 if no response arrived. For the registry, `code` is Confluent's error code. */
@@ -50,12 +50,11 @@ export function parseError(status: number, text: string): ApiError {
   } catch {
     body = null;
   }
-  const { error, error_code, message, losses, obstacles } = (body ?? {}) as Record<string, unknown>;
+  const { error, error_code, message } = (body ?? {}) as Record<string, unknown>;
   if (typeof error === 'object' && error && 'code' in error && 'message' in error) {
-    const lost = Array.isArray(losses) ? (losses as { description: string }[]) : [];
-    const descriptions = lost.map((loss) => loss.description);
-    const found = Array.isArray(obstacles) ? (obstacles as LinkFinding[]) : [];
-    return new ApiError(status, String(error.code), String(error.message), descriptions, found);
+    const { error: detail, losses, obstacles } = body as ErrorBody;
+    const descriptions = losses?.map((loss) => loss.description);
+    return new ApiError(status, detail.code, detail.message, descriptions, obstacles);
   }
   if (typeof error_code === 'number' && typeof message === 'string') {
     return new ApiError(status, String(error_code), message);

@@ -1,5 +1,6 @@
 // Cached reads and writes, on top of TanStack Query.
 import { QueryClient, useMutation, useQuery, type UseQueryResult } from '@tanstack/react-query';
+import { useEffect, useRef, useState } from 'react';
 import { toast } from '../components/Toasts';
 import { useListView, type ListView } from '../lib/url';
 import { api, ApiError, type Params } from './client';
@@ -7,6 +8,7 @@ import type { Page } from './types';
 
 export const REFRESH_MS = 5000;
 export const PAGE_SIZE = 50;
+const TYPING_PAUSE_MS = 200;
 
 export const queryClient = new QueryClient({
   defaultOptions: {
@@ -78,16 +80,62 @@ interface ActionOptions<T> {
   /** Text of the toast. */
   success?: string;
   onSuccess?: (result: T) => void;
+  onError?: (error: Error) => void;
 }
 
-/** A write. Once it has succeeded, everything on screen is read again. */
+/** A write, which is not sent again before its response. After a success, the page is read again. */
 export function useAction<T, V = void>(run: (input: V) => Promise<T>, options?: ActionOptions<T>) {
-  return useMutation<T, Error, V>({
+  // `isPending` changes only at the next render.
+  const isRunning = useRef(false);
+  const mutation = useMutation<T, Error, V>({
     mutationFn: run,
     onSuccess: (result) => {
       if (options?.success) toast(options.success);
       options?.onSuccess?.(result);
       void queryClient.invalidateQueries();
     },
+    onError: (error) => {
+      options?.onError?.(error);
+      // The page shows something that has changed.
+      if (error instanceof ApiError && error.status === 409) void queryClient.invalidateQueries();
+    },
+    onSettled: () => {
+      isRunning.current = false;
+    },
   });
+  const mutate = (input: V) => {
+    if (isRunning.current) return;
+    isRunning.current = true;
+    mutation.mutate(input);
+  };
+  return { ...mutation, mutate };
+}
+
+/**
+ * What a write would do with `inputs`, which are null while the form is incomplete. It is read after
+ * a pause in typing and is not refreshed, so it does not change just before it is confirmed.
+ */
+export function usePreview<T>(inputs: unknown[] | null, read: () => Promise<T>) {
+  const key = JSON.stringify(inputs);
+  const [settled, setSettled] = useState(key);
+  useEffect(() => {
+    const timer = setTimeout(() => setSettled(key), TYPING_PAUSE_MS);
+    return () => clearTimeout(timer);
+  }, [key]);
+  const query = useQuery({
+    queryKey: ['preview', key],
+    queryFn: read,
+    enabled: inputs !== null && settled === key,
+    staleTime: 'static',
+    gcTime: 0,
+  });
+  /** Undefined unless it is current. */
+  const shown = query.isSuccess && !query.isFetching ? query.data : undefined;
+  /** Runs a write that is based on the preview. If that fails, the preview may be outdated. */
+  const confirm = <R>(write: Promise<R>) =>
+    write.catch((error: unknown) => {
+      void query.refetch();
+      throw error;
+    });
+  return { query, shown, confirm };
 }

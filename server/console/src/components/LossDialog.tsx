@@ -1,8 +1,8 @@
 // A form whose write the node refuses if it would lose records. It then shows how many, and asks.
 import { useState, type ReactNode } from 'react';
 import { ApiError } from '../api/client';
-import { FormDialog } from './Dialog';
 import { Checkbox } from './Field';
+import { FormDialog } from './FormDialog';
 import { Notices } from './States';
 
 interface Props {
@@ -41,18 +41,20 @@ export function LossDialog({ body, send, children, ...form }: Props) {
       action={action}
       danger={refusal !== null}
       disabled={refusal?.accepted === false}
+      notice={
+        refusal && (
+          <>
+            <Notices tone="warning" texts={refusal.losses} />
+            <Checkbox
+              label="Make the change anyway. This cannot be undone."
+              value={refusal.accepted}
+              onChange={(accepted) => setLast({ ...refusal, accepted })}
+            />
+          </>
+        )
+      }
     >
       {children}
-      {refusal && (
-        <>
-          <Notices tone="warning" texts={refusal.losses} />
-          <Checkbox
-            label="Make the change anyway. This cannot be undone."
-            value={refusal.accepted}
-            onChange={(accepted) => setLast({ ...refusal, accepted })}
-          />
-        </>
-      )}
     </FormDialog>
   );
 }

@@ -7,13 +7,13 @@ import { formatClock, sentence } from '../lib/format';
 import { Button } from './Button';
 import { Icon, type IconName } from './Icon';
 import type { Tone } from './Values';
-import { Visible } from './Visible';
+import { Prose } from './Visible';
 
 const statusOf = (error: unknown) => (error instanceof ApiError ? error.status : undefined);
 
 function Message({ error }: { error: unknown }) {
   return (
-    <Visible text={sentence(error instanceof Error ? error.message : String(error))} multiline />
+    <Prose text={sentence(error instanceof Error ? error.message : String(error))} multiline />
   );
 }
 
@@ -92,7 +92,7 @@ export function Notices({ tone, texts }: { tone: Tone; texts: (string | null)[] 
     (text) =>
       text && (
         <Alert key={text} tone={tone}>
-          <Visible text={sentence(text)} />
+          <Prose text={sentence(text)} />
         </Alert>
       ),
   );
@@ -112,7 +112,7 @@ export function Warnings({ warnings }: { warnings: string[] | undefined }) {
   if (!warnings?.length) return null;
   return (
     <Alert tone="warning">
-      Incomplete: <Visible text={[...new Set(warnings)].join('; ')} />
+      Incomplete: <Prose text={[...new Set(warnings)].join('; ')} />
     </Alert>
   );
 }

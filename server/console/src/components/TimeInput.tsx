@@ -1,4 +1,4 @@
-// A date and time in the browser's zone, which is shown beside it.
+// A date and time, to the millisecond, in the browser's zone, which is shown beside it.
 import { useId, useState, type ComponentProps } from 'react';
 import { formatZone } from '../lib/format';
 import { fromLocalInput } from '../lib/time';
@@ -9,7 +9,7 @@ export function TimeInput(props: ComponentProps<'input'> & { value: string }) {
   const described = [id, props['aria-describedby']].filter(Boolean).join(' ');
   return (
     <span className="time-input">
-      <input type="datetime-local" step={1} {...props} aria-describedby={described} />
+      <input type="datetime-local" step={0.001} {...props} aria-describedby={described} />
       <span id={id} className="muted nowrap">
         {formatZone(fromLocalInput(props.value) ?? now)}
       </span>

@@ -1,4 +1,5 @@
 // Text from outside, with its control and bidirectional characters made visible.
+import { Fragment } from 'react';
 import { splitHidden } from '../lib/hidden';
 
 export function Visible({ text, multiline }: { text: string; multiline?: boolean }) {
@@ -20,4 +21,16 @@ export function Name({ text }: { text: string }) {
       <Visible text={text} />
     </span>
   );
+}
+
+/** A message of the server, whose `quoted` commands and values are set as code. */
+export function Prose({ text, multiline }: { text: string; multiline?: boolean }) {
+  return text.split(/`([^`\n]+)`/).map((part, index) => {
+    const Part = index % 2 === 0 ? Fragment : 'code';
+    return (
+      <Part key={index}>
+        <Visible text={part} multiline={multiline} />
+      </Part>
+    );
+  });
 }

@@ -1,8 +1,9 @@
 export { Button, CopyButton } from './Button';
 export { Chart, Sparkline } from './Chart';
 export { Code, Tokens } from './Code';
-export { ConfirmByName, Dialog, FormDialog } from './Dialog';
+export { Dialog } from './Dialog';
 export { Checkbox, Field, PartitionPicker, SearchBox, Segmented } from './Field';
+export { ConfirmByName, FormDialog } from './FormDialog';
 export { GuardedButton } from './GuardedButton';
 export { Icon, type IconName } from './Icon';
 export { LossDialog } from './LossDialog';
@@ -22,4 +23,4 @@ export { LocalTable, PagedTable, Table, type Column } from './Table';
 export { TimeInput } from './TimeInput';
 export { toast } from './Toasts';
 export { Badge, Meter, Stat, Stats, type Tone } from './Values';
-export { Name, Visible } from './Visible';
+export { Name, Prose, Visible } from './Visible';

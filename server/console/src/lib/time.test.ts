@@ -2,6 +2,8 @@ import { expect, test } from 'vitest';
 import { fromLocalInput, toLocalInput } from './time';
 
 test('a time survives the round trip through an input', () => {
-  expect(fromLocalInput(toLocalInput('1700000000000'))).toBe(1_700_000_000_000);
+  for (const ms of [1_700_000_000_000, 1_700_000_000_070, 5]) {
+    expect(fromLocalInput(toLocalInput(String(ms)))).toBe(ms);
+  }
   expect(fromLocalInput(toLocalInput('soon'))).toBeNull();
 });

@@ -30,6 +30,7 @@ interface Props {
   level: ConfigEntry['source'];
   /** The topic or group whose ACLs apply. Those of the cluster apply to the other levels. */
   name?: string;
+  topicId?: string;
 }
 
 /** Lets a line break after each period. */
@@ -59,7 +60,12 @@ interface EditProps extends Omit<Props, 'title'> {
   onClose: () => void;
 }
 
-function EditConfig({ url, level, entry, onClose }: EditProps) {
+function hintOf({ name, type }: ConfigEntry): string {
+  if (name.endsWith('.ms')) return 'Milliseconds, or a duration such as 30s or 7d';
+  return name.endsWith('.bytes') ? 'Bytes, or a size such as 1GiB' : `Type: ${type}`;
+}
+
+function EditConfig({ url, level, topicId, entry, onClose }: EditProps) {
   const { name } = entry;
   const [value, setValue] = useState(entry.value ?? '');
   const [restore, setRestore] = useState(false);
@@ -70,11 +76,15 @@ function EditConfig({ url, level, entry, onClose }: EditProps) {
       submit="Save"
       success={`Saved ${name}`}
       onClose={onClose}
-      body={{ configs: { [name]: restore ? null : value.trim() } }}
+      body={{
+        configs: { [name]: restore ? null : value.trim() },
+        expected_overrides: { [name]: entry.source === level ? entry.value : null },
+        expected_topic_id: topicId,
+      }}
       send={(body) => api.patch(url, body)}
     >
       {entry.documentation && <p className="muted">{sentence(entry.documentation)}</p>}
-      <Field label="Value" hint={readable(name, shown.trim()) ?? `Type: ${entry.type}`}>
+      <Field label="Value" hint={readable(name, shown.trim()) ?? hintOf(entry)}>
         <input
           className="mono"
           type={entry.sensitive ? 'password' : 'text'}
@@ -127,7 +137,7 @@ function columnsOf(level: Props['level']): Column<ConfigEntry>[] {
   ];
 }
 
-export function ConfigEditor({ title, url, level, name }: Props) {
+export function ConfigEditor({ title, url, level, name, topicId }: Props) {
   const { read_only } = useSession();
   const query = useApi<Configs>(url);
   const [search, setSearch] = useUrlState('q');
@@ -176,7 +186,13 @@ export function ConfigEditor({ title, url, level, name }: Props) {
         )}
       </Loaded>
       {editing && (
-        <EditConfig url={url} level={level} entry={editing} onClose={() => setEditing(null)} />
+        <EditConfig
+          url={url}
+          level={level}
+          topicId={topicId}
+          entry={editing}
+          onClose={() => setEditing(null)}
+        />
       )}
     </Card>
   );

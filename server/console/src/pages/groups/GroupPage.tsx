@@ -107,6 +107,10 @@ function DeleteDialog({ group, onClose }: { group: Group; onClose: () => void })
   const navigate = useNavigate();
   const isShare = group.protocol === 'share';
   const isActive = group.members.length > 0;
+  // Members commit until they have left; from then on, the dialog keeps what it shows.
+  const [shown, setShown] = useState(group);
+  if (shown.members.length > 0 && shown !== group) setShown(group);
+  const topics = new Set(shown.offsets.flatMap((row) => (row.committed === null ? [] : row.topic)));
   return (
     <ConfirmByName
       title="Delete group"
@@ -114,13 +118,14 @@ function DeleteDialog({ group, onClose }: { group: Group; onClose: () => void })
       submit="Delete group"
       success="Group deleted"
       disabled={isActive}
-      action={() => api.delete(path`/groups/${group.id}`)}
+      action={() => api.delete(path`/groups/${group.id}`, { expected_revision: shown.revision })}
       onSuccess={() => void navigate(links.groups)}
       onClose={onClose}
     >
       <p>
-        This deletes the {isShare ? 'delivery state' : 'committed offsets'}. A consumer that joins
-        later starts where its <code>{isShare && 'share.'}auto.offset.reset</code> says.
+        This deletes the {isShare ? 'delivery state' : 'committed offsets'} in{' '}
+        {plural(topics.size, 'topic')}. A consumer that joins later starts where its{' '}
+        <code>{isShare && 'share.'}auto.offset.reset</code> says.
       </p>
       {isActive && <Alert tone="warning">Stop the consumers of this group first.</Alert>}
     </ConfirmByName>

@@ -1,7 +1,7 @@
-// Moves a group's committed offsets. A reset commits exactly the targets that the preview shows.
-import { useQuery } from '@tanstack/react-query';
+// Moves a group's committed offsets, unless they have changed since the preview.
 import { useState } from 'react';
 import { api, path } from '../../api/client';
+import { usePreview } from '../../api/hooks';
 import type { Group, OffsetChange, OffsetChanges, OffsetReset } from '../../api/types';
 import {
   Alert,
@@ -21,12 +21,14 @@ const TARGETS = {
   earliest: 'Earliest offset',
   latest: 'Latest offset',
   timestamp: 'A time',
+  ago: 'A while ago',
   offset: 'An offset',
   shift: 'A shift',
 };
 
 const INPUTS = {
   timestamp: { label: 'Local time' },
+  ago: { label: 'How long ago', placeholder: '1h30m' },
   offset: { label: 'Offset', type: 'number', min: 0 },
   shift: { label: 'Shift by', type: 'number', placeholder: '-100' },
 };
@@ -67,6 +69,7 @@ function toRequest({ to, value: text, topic, partition }: Draft): OffsetReset | 
     partitions: partition ? [Number(partition)] : undefined,
   };
   if (to === 'earliest' || to === 'latest') return { to, ...scope };
+  if (to === 'ago') return text.trim() ? { to: 'timestamp', value: text, ...scope } : null;
   const value = to === 'timestamp' ? fromLocalInput(text) : Number(text);
   return text && value !== null && Number.isSafeInteger(value) ? { to, value, ...scope } : null;
 }
@@ -82,21 +85,19 @@ export function ResetDialog({ group, onClose }: { group: Group; onClose: () => v
   const request = toRequest(draft);
   const url = path`/groups/${group.id}/offsets`;
   const isActive = group.members.length > 0;
-  const preview = useQuery({
-    // Members commit as they leave.
-    queryKey: [url, request, isActive],
-    queryFn: () => api.post<OffsetChanges>(`${url}/preview`, request),
-    enabled: request !== null,
-    refetchOnWindowFocus: false,
-    gcTime: 0,
-  });
+  // Members commit as they leave.
+  const { query, shown, confirm } = usePreview(request && [url, request, isActive], () =>
+    api.post<OffsetChanges>(`${url}/preview`, request),
+  );
   const reset = () => {
-    const offsets = preview.data?.changes.map(({ topic, partition, target }) => ({
+    const offsets = shown?.changes.map(({ topic, partition, target }) => ({
       topic,
       partition,
       offset: target,
     }));
-    return api.post(`${url}/reset`, { to: 'offsets', offsets } satisfies OffsetReset);
+    // The end moves on while records arrive. Every other target is the previewed offset.
+    const target: OffsetReset = request?.to === 'latest' ? request : { to: 'offsets', offsets };
+    return confirm(api.post(`${url}/reset`, { ...target, expected_revision: shown?.revision }));
   };
   const topics = [...new Set(group.offsets.map(({ topic }) => topic))];
   const partitions = group.offsets
@@ -112,7 +113,7 @@ export function ResetDialog({ group, onClose }: { group: Group; onClose: () => v
       name={group.id}
       submit="Reset offsets"
       success="Offsets reset"
-      disabled={isActive || !preview.isSuccess || preview.data.changes.length === 0}
+      disabled={isActive || !shown?.changes.length}
       action={reset}
       onClose={onClose}
     >
@@ -166,9 +167,12 @@ export function ResetDialog({ group, onClose }: { group: Group; onClose: () => v
           />
         </Field>
       )}
-      <div className="card reset-preview">
+      {draft.to === 'latest' && (
+        <p className="muted">Records that arrive before you confirm are skipped too.</p>
+      )}
+      <div className="card dialog-preview">
         {request ? (
-          <Loaded query={preview}>
+          <Loaded query={query}>
             {({ changes }) => (
               <LocalTable
                 label="Preview"

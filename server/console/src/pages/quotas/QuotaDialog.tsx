@@ -1,8 +1,9 @@
 // Sets the quotas of a new entity, or changes those of one that has some.
 import { useState } from 'react';
 import { api } from '../../api/client';
-import type { Quota } from '../../api/types';
-import { Field, FormDialog } from '../../components';
+import { usePreview } from '../../api/hooks';
+import type { Quota, QuotaChange } from '../../api/types';
+import { Field, FormDialog, Notices } from '../../components';
 import { describeEntity, labelOfType, limitsOf, partsOf } from './entity';
 
 const KINDS = ['user', 'client-id', 'user client-id', 'ip'];
@@ -49,32 +50,40 @@ export function QuotaDialog({ quota, onClose }: { quota?: Quota; onClose: () => 
   const [typed, setTyped] = useState<Record<string, string>>({});
   const fields = limitsOf(entity);
   // Only what was typed is sent, so a new quota leaves the entity's other limits alone.
-  const changes = fields.flatMap(({ key }) => {
-    const text = typed[key];
-    return text === undefined || (!text && !quota) ? [] : [[key, text ? Number(text) : null]];
-  });
+  const keys = fields
+    .map(({ key }) => key)
+    .filter((key) => (quota ? key in typed : Boolean(typed[key]?.trim())));
+  const limits = Object.fromEntries(keys.map((key) => [key, typed[key]?.trim() || null]));
+  const expected_limits = Object.fromEntries(keys.map((key) => [key, quota?.limits[key] ?? null]));
+  const { shown } = usePreview(keys.length > 0 ? [entity, limits] : null, () =>
+    api.patch<Quota>('/quotas', { entity, limits, dry_run: true } satisfies QuotaChange),
+  );
   return (
     <FormDialog
       title={quota ? describeEntity(quota) : 'Set quota'}
       submit="Save"
       success="Saved the quota"
-      disabled={changes.length === 0}
-      action={() => api.patch('/quotas', { entity, limits: Object.fromEntries(changes) as object })}
+      disabled={keys.length === 0}
+      action={() => api.patch('/quotas', { entity, limits, expected_limits } satisfies QuotaChange)}
+      notice={<Notices tone="warning" texts={shown?.warnings ?? []} />}
       onClose={onClose}
     >
       {!quota && <EntityFields entity={entity} onChange={setEntity} />}
-      {fields.map(({ key, label, unit }) => (
-        <Field key={key} label={label} hint={`${key}, ${unit} on each broker`}>
-          <input
-            type="number"
-            step="any"
-            min={0}
-            placeholder="No limit"
-            value={typed[key] ?? quota?.limits[key] ?? ''}
-            onChange={(event) => setTyped({ ...typed, [key]: event.target.value })}
-          />
-        </Field>
-      ))}
+      {fields.map(({ key, label, unit, format }) => {
+        const parsed = shown?.limits[key];
+        const meaning = parsed == null ? unit : format(parsed);
+        return (
+          <Field key={key} label={label} hint={`${key}, on each broker: ${meaning}`}>
+            <input
+              autoComplete="off"
+              spellCheck={false}
+              placeholder="No limit"
+              value={typed[key] ?? quota?.limits[key] ?? ''}
+              onChange={(event) => setTyped({ ...typed, [key]: event.target.value })}
+            />
+          </Field>
+        );
+      })}
     </FormDialog>
   );
 }

@@ -11,6 +11,7 @@ import {
   FormDialog,
   GuardedButton,
   Name,
+  Notices,
   PagedTable,
   PageHeader,
   Visible,
@@ -23,7 +24,15 @@ import { QuotaDialog } from './QuotaDialog';
 const ALTER: Need = ['alter_configs', 'cluster'];
 
 const COLUMNS: Column<Quota>[] = [
-  { header: 'Applies to', cell: (row) => <Name text={describeEntity(row)} /> },
+  {
+    header: 'Applies to',
+    cell: (row) => (
+      <>
+        <Name text={describeEntity(row)} />
+        <Notices tone="warning" texts={row.warnings ?? []} />
+      </>
+    ),
+  },
   ...LIMITS.map(({ key, label, format }, index) => ({
     header: label,
     numeric: true,
@@ -34,13 +43,16 @@ const COLUMNS: Column<Quota>[] = [
 
 function RemoveDialog({ quota, onClose }: { quota: Quota; onClose: () => void }) {
   const limits = Object.fromEntries(Object.keys(quota.limits).map((key) => [key, null]));
+  const expected_limits = Object.fromEntries(
+    LIMITS.map(({ key }) => [key, quota.limits[key] ?? null]),
+  );
   return (
     <FormDialog
       title="Remove quota"
       submit="Remove"
       success="Removed the quota"
       danger
-      action={() => api.patch('/quotas', { entity: quota.entity, limits })}
+      action={() => api.patch('/quotas', { entity: quota.entity, limits, expected_limits })}
       onClose={onClose}
     >
       <p>

@@ -17,11 +17,12 @@ export const describeEntity = (quota: Quota) =>
     )
     .join(', ');
 
+const BYTE_RATE = 'bytes per second, such as 10MB';
 const perSecond = (bytes: number) => `${formatBytes(bytes)}/s`;
 
 export const LIMITS = [
-  { key: 'producer_byte_rate', label: 'Produce', unit: 'bytes per second', format: perSecond },
-  { key: 'consumer_byte_rate', label: 'Fetch', unit: 'bytes per second', format: perSecond },
+  { key: 'producer_byte_rate', label: 'Produce', unit: BYTE_RATE, format: perSecond },
+  { key: 'consumer_byte_rate', label: 'Fetch', unit: BYTE_RATE, format: perSecond },
   {
     key: 'request_percentage',
     label: 'Request time',

@@ -67,10 +67,18 @@ export function ReassignmentsCard() {
           submit="Return to the former replicas"
           success="Cancelled the reassignment"
           danger
-          action={() => api.delete(path`/reassignments/${chosen.topic}/${chosen.partition}`)}
+          action={() =>
+            api.delete(path`/reassignments/${chosen.topic}/${chosen.partition}`, {
+              expected_topic_id: chosen.topic_id,
+              expected_replicas: chosen.target_replicas.join(),
+            })
+          }
           onClose={() => setChosen(null)}
         >
-          <p>The new replicas delete what they have copied.</p>
+          <p>
+            Its target is {chosen.target_replicas.join(', ')}. The new replicas delete what they
+            have copied.
+          </p>
         </FormDialog>
       )}
     </Card>

@@ -1,5 +1,5 @@
 // The form that writes one record.
-import { useState } from 'react';
+import { useState, type KeyboardEvent } from 'react';
 import { api, path } from '../../api/client';
 import type { NewPayload, NewRecord, Produced, TopicSummary } from '../../api/types';
 import { Button, Field, FormDialog, toast } from '../../components';
@@ -35,6 +35,13 @@ function toPayload({ format, data, subject, version, message }: Draft): NewPaylo
 }
 
 const errorOf = ({ format, data }: Draft) => (format === 'json' && data ? jsonError(data) : null);
+
+/** As in an input, which could not hold a line break. Shift+Enter adds one. */
+function submitOnEnter(event: KeyboardEvent<HTMLTextAreaElement>) {
+  if (event.key !== 'Enter' || event.shiftKey || event.nativeEvent.isComposing) return;
+  event.preventDefault();
+  event.currentTarget.form?.requestSubmit();
+}
 
 interface PayloadProps {
   label: 'Key' | 'Value';
@@ -82,7 +89,12 @@ function PayloadFields({ label, topic, draft, onChange }: PayloadProps) {
       </div>
       {draft.format !== 'null' && (
         <Field label={label} hint={hints[draft.format]} error={errorOf(draft)}>
-          <textarea rows={isKey ? 1 : 7} spellCheck={false} {...bind('data')} />
+          <textarea
+            rows={isKey ? 1 : 7}
+            spellCheck={false}
+            onKeyDown={isKey ? submitOnEnter : undefined}
+            {...bind('data')}
+          />
         </Field>
       )}
     </>

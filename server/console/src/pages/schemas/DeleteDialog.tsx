@@ -3,13 +3,15 @@ import { useState } from 'react';
 import { useNavigate } from 'react-router';
 import { path, registry } from '../../api/client';
 import { Checkbox, ConfirmByName } from '../../components';
-import { unless } from './api';
+import { unless, type Version } from './api';
 
 const ALREADY_SOFT_DELETED = ['40404', '40406'];
 
 export interface Deletion {
   /** Without one, all versions are deleted. */
   version?: number;
+  /** That version, or the newest one of the subject, when the dialog was opened. */
+  expected: Version;
   /** It is soft-deleted, so only the permanent deletion is left. */
   isDeleted: boolean;
   /** Where to go afterwards. */
@@ -17,14 +19,15 @@ export interface Deletion {
 }
 
 export function DeleteDialog(props: Deletion & { subject: string; onClose: () => void }) {
-  const { subject, version, isDeleted } = props;
+  const { subject, version, isDeleted, expected } = props;
+  const condition = { expectedVersion: expected.version, expectedId: expected.id };
   const navigate = useNavigate();
   const [isPermanent, setPermanent] = useState(isDeleted);
   const url = path`/subjects/${subject}` + (version ? `/versions/${version}` : '');
   const title = `Delete ${version ? `version ${version}` : 'subject'}${isDeleted ? ' permanently' : ''}`;
   const remove = async () => {
-    if (!isDeleted) await registry.delete(url).catch(unless(...ALREADY_SOFT_DELETED));
-    if (isPermanent) await registry.delete(url, { permanent: true });
+    if (!isDeleted) await registry.delete(url, condition).catch(unless(...ALREADY_SOFT_DELETED));
+    if (isPermanent) await registry.delete(url, { ...condition, permanent: true });
   };
   return (
     <ConfirmByName
@@ -36,6 +39,10 @@ export function DeleteDialog(props: Deletion & { subject: string; onClose: () =>
       onSuccess={() => void navigate(props.next)}
       onClose={props.onClose}
     >
+      <p>
+        This deletes {version ? 'version' : 'all versions up to'} {expected.version}, with schema{' '}
+        {expected.id}.
+      </p>
       <p>
         {isPermanent
           ? 'Records written with a removed schema can no longer be decoded, unless another subject has the same schema.'

@@ -1,20 +1,10 @@
 // The editor for a new schema: it checks compatibility and, unless the node is read-only, registers.
-import { useMutation } from '@tanstack/react-query';
 import { useState } from 'react';
 import { useNavigate } from 'react-router';
-import { path, registry } from '../../api/client';
+import { path, registry, withParams } from '../../api/client';
 import { onSubject, useDenial } from '../../api/permissions';
 import { useSession } from '../../api/session';
-import {
-  Alert,
-  Button,
-  Dialog,
-  Field,
-  FormDialog,
-  InlineError,
-  toast,
-  Visible,
-} from '../../components';
+import { Alert, Field, FormDialog, toast, Visible } from '../../components';
 import { jsonError } from '../../lib/syntax/json';
 import { textOf } from '../../lib/syntax/token';
 import { links } from '../../lib/url';
@@ -70,18 +60,38 @@ export function SchemaDialog({ base, onClose }: { base?: Version; onClose: () =>
     metadata: base?.metadata,
     ruleSet: base?.ruleSet,
   });
-  const check = useMutation({
-    mutationFn: () =>
-      registry.post<Verdict>(path`/compatibility/subjects/${subject}/versions`, body(), {
-        verbose: true,
-      }),
-  });
-  const edit = (changes: Partial<typeof draft>) => {
-    check.reset();
-    setDraft({ ...draft, ...changes });
+  const edit = (changes: Partial<typeof draft>) => setDraft({ ...draft, ...changes });
+  const check = async () => {
+    const url = path`/compatibility/subjects/${subject}/versions`;
+    return <VerdictAlert verdict={await registry.post<Verdict>(url, body(), { verbose: true })} />;
   };
-  const fields = (
-    <>
+  // Registering a schema that the subject has adds nothing, and the response does not say so.
+  const register = async () => {
+    const url = path`/subjects/${subject}`;
+    const before = await registry.post<Version>(url, body()).catch(() => null);
+    const { id } = await registry.post<{ id: number }>(`${url}/versions`, body());
+    return { id, version: before?.id === id ? before.version : null };
+  };
+  const readOnly = read_only || denial !== null;
+  return (
+    <FormDialog
+      title={readOnly ? 'Check a schema' : base ? 'New version' : 'Register a schema'}
+      size="wide"
+      submit="Register"
+      disabled={!isComplete}
+      readOnly={readOnly}
+      check={{ label: 'Check compatibility', run: check }}
+      action={register}
+      onSuccess={({ id, version }) => {
+        toast(
+          version
+            ? `This schema is already version ${version}; nothing was added`
+            : `Registered with id ${id}`,
+        );
+        void navigate(withParams(links.subject(subject), { version }));
+      }}
+      onClose={onClose}
+    >
       <div className="fields">
         <Field label="Subject">
           <input
@@ -123,44 +133,6 @@ export function SchemaDialog({ base, onClose }: { base?: Version; onClose: () =>
           onChange={(event) => edit({ references: event.target.value })}
         />
       </Field>
-      <div>
-        <Button
-          icon="check"
-          disabled={!isComplete}
-          busy={check.isPending}
-          onClick={() => check.mutate()}
-        >
-          Check compatibility
-        </Button>
-      </div>
-      <InlineError error={check.error} />
-      {check.data && <VerdictAlert verdict={check.data} />}
-    </>
-  );
-  if (read_only || denial) {
-    return (
-      <Dialog title="Check a schema" size="wide" onClose={onClose}>
-        <div className="stack">{fields}</div>
-      </Dialog>
-    );
-  }
-  return (
-    <FormDialog
-      title={base ? 'New version' : 'Register a schema'}
-      size="wide"
-      submit="Register"
-      disabled={!isComplete}
-      action={() => {
-        check.reset();
-        return registry.post<{ id: number }>(path`/subjects/${subject}/versions`, body());
-      }}
-      onSuccess={({ id }) => {
-        toast(id === base?.id ? 'This schema is already registered' : `Registered with id ${id}`);
-        void navigate(links.subject(subject));
-      }}
-      onClose={onClose}
-    >
-      {fields}
     </FormDialog>
   );
 }

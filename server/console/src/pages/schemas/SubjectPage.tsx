@@ -124,6 +124,7 @@ function Subject({ subject, versions }: { subject: string; versions: Listed<numb
   const current = params.get('version') ?? String(latest ?? versions.at(-1)?.value);
   const isDeleted = versions.some((each) => each.isDeleted && String(each.value) === current);
   const shown = useVersion(subject, current);
+  const newest = useVersion(subject, versions.at(-1)?.value ?? current).data;
   const next = versions.length > 1 ? links.subject(subject) : links.schemas;
   const actions = (
     <>
@@ -139,7 +140,10 @@ function Subject({ subject, versions }: { subject: string; versions: Listed<numb
         <GuardedButton
           needs={onSubject('delete', subject)}
           icon="trash"
-          onClick={() => setDeleting({ isDeleted: !latest, next: links.schemas })}
+          disabled={!newest}
+          onClick={() =>
+            newest && setDeleting({ expected: newest, isDeleted: !latest, next: links.schemas })
+          }
         >
           {latest ? 'Delete' : 'Delete permanently'}
         </GuardedButton>
@@ -160,7 +164,9 @@ function Subject({ subject, versions }: { subject: string; versions: Listed<numb
             isDeleted={isDeleted}
             compare={params.get('compare')}
             onDelete={
-              read_only ? undefined : () => setDeleting({ version: data.version, isDeleted, next })
+              read_only
+                ? undefined
+                : () => setDeleting({ version: data.version, expected: data, isDeleted, next })
             }
           />
         )}

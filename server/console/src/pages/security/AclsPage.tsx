@@ -2,7 +2,7 @@ import { useState } from 'react';
 import { api } from '../../api/client';
 import { useApi, usePaged } from '../../api/hooks';
 import { useSession } from '../../api/session';
-import type { Acl, SecurityState } from '../../api/types';
+import type { SecurityState, StoredAcl } from '../../api/types';
 import {
   Badge,
   Button,
@@ -13,6 +13,7 @@ import {
   GuardedButton,
   Loaded,
   Name,
+  Notices,
   PageHeader,
   PagedTable,
   SearchBox,
@@ -23,8 +24,16 @@ import { formatLabel } from '../../lib/format';
 import { useUrlState } from '../../lib/url';
 import { CreateAcl } from './CreateAcl';
 
-const COLUMNS: Column<Acl>[] = [
-  { header: 'Principal', cell: (acl) => <Name text={acl.principal} /> },
+const COLUMNS: Column<StoredAcl>[] = [
+  {
+    header: 'Principal',
+    cell: (acl) => (
+      <>
+        <Name text={acl.principal} />
+        <Notices tone="warning" texts={acl.warnings ?? []} />
+      </>
+    ),
+  },
   {
     header: 'Operation',
     cell: (acl) => (
@@ -62,9 +71,12 @@ const COLUMNS: Column<Acl>[] = [
 function AclList({ principal, onShowAll }: { principal: string; onShowAll: () => void }) {
   const { read_only } = useSession();
   const [search, setSearch] = useUrlState('q');
-  const [deleting, setDeleting] = useState<Acl | null>(null);
-  const paged = usePaged<Acl>('/acls', { q: search.trim() || null, principal: principal || null });
-  const actions: Column<Acl> = {
+  const [deleting, setDeleting] = useState<StoredAcl | null>(null);
+  const paged = usePaged<StoredAcl>('/acls', {
+    q: search.trim() || null,
+    applies_to: principal || null,
+  });
+  const actions: Column<StoredAcl> = {
     header: 'Actions',
     actions: true,
     cell: (acl) => (
@@ -84,7 +96,7 @@ function AclList({ principal, onShowAll }: { principal: string; onShowAll: () =>
         <SearchBox label="Search ACLs" value={search} onChange={setSearch} />
         {principal && (
           <>
-            <Name text={`Only ${principal}`} />
+            <Name text={`Only those that apply to ${principal}`} />
             <Button small icon="close" onClick={onShowAll}>
               Show all
             </Button>
@@ -111,7 +123,7 @@ function AclList({ principal, onShowAll }: { principal: string; onShowAll: () =>
           name={deleting.principal}
           submit="Delete"
           success="Deleted the ACL"
-          action={() => api.delete('/acls', { ...deleting })}
+          action={() => api.delete('/acls', { ...deleting, warnings: undefined })}
           onClose={() => setDeleting(null)}
         >
           <Details items={COLUMNS.map(({ header, cell }) => [header, cell(deleting)])} />

@@ -1,7 +1,7 @@
 import { useState } from 'react';
 import { api } from '../../api/client';
-import type { Acl } from '../../api/types';
-import { Field, FormDialog } from '../../components';
+import type { Acl, StoredAcl } from '../../api/types';
+import { Field, FormDialog, Notices } from '../../components';
 import { formatLabel } from '../../lib/format';
 
 /** The operations that have an effect on each type of resource. */
@@ -82,7 +82,7 @@ export function CreateAcl({ principal, onClose }: { principal: string; onClose: 
   );
   const create = () => {
     const name = acl.principal.trim();
-    return api.post('/acls', {
+    return api.post<StoredAcl>('/acls', {
       ...acl,
       principal: name.includes(':') ? name : `User:${name}`,
       host: acl.host.trim(),
@@ -95,6 +95,14 @@ export function CreateAcl({ principal, onClose }: { principal: string; onClose: 
       submit="Create"
       success="Created the ACL"
       action={create}
+      outcome={({ warnings }) =>
+        warnings && (
+          <>
+            <p>The ACL was created, but may not match what you meant.</p>
+            <Notices tone="warning" texts={warnings} />
+          </>
+        )
+      }
       onClose={onClose}
     >
       <Field label="Principal" hint="User:NAME, Group:NAME, or User:* for everyone.">

@@ -1,14 +1,15 @@
 // SCRAM users.
 import { useState } from 'react';
 import { Link } from 'react-router';
-import { api, ApiError, path, withParams } from '../../api/client';
+import { api, path, withParams } from '../../api/client';
 import { useApi, usePaged } from '../../api/hooks';
 import { useSession } from '../../api/session';
-import type { Page, SecurityState, User } from '../../api/types';
+import type { SecurityState, User } from '../../api/types';
 import {
   Alert,
   Badge,
   Card,
+  Checkbox,
   ConfirmByName,
   Empty,
   Field,
@@ -20,6 +21,7 @@ import {
   SearchBox,
   type Column,
 } from '../../components';
+import { plural } from '../../lib/format';
 import { links, useUrlState } from '../../lib/url';
 
 const COLUMNS: Column<User>[] = [
@@ -42,34 +44,40 @@ const COLUMNS: Column<User>[] = [
   },
 ];
 
-/** PUT would silently replace the password of an existing user. */
-async function refuseExisting(name: string) {
-  const { items } = await api.get<Page<User>>('/users', { q: name, limit: 1000 });
-  if (items.some((user) => user.name === name)) {
-    throw new ApiError(409, 'conflict', `user ${name} already exists`);
-  }
+/** The connections that outlast a password, if there are any. */
+function stillConnected({ open_connections: open, uncounted_brokers: uncounted }: User) {
+  if (!open && !uncounted) return null;
+  return (
+    <Alert tone="warning">
+      The password is changed. {plural(open ?? 0, 'Kafka connection')} that logged in with an
+      earlier one {open === 1 ? 'is' : 'are'} still open.
+      {uncounted && ` Those of these brokers could not be counted: ${uncounted.join(', ')}.`}
+    </Alert>
+  );
 }
 
 /** Creates a user, or changes the password of `user`. */
-function SetPassword({ user, onClose }: { user?: string; onClose: () => void }) {
+function SetPassword({ user, onClose }: { user?: User; onClose: () => void }) {
   const { principal } = useSession();
   const [typed, setTyped] = useState('');
   const [password, setPassword] = useState('');
   const [repeated, setRepeated] = useState('');
-  const name = user ?? typed.trim();
+  const [disconnect, setDisconnect] = useState(false);
+  const name = user?.name ?? typed.trim();
   const save = async () => {
     if (password !== repeated) throw new Error('the passwords differ');
-    if (!user) await refuseExisting(name);
-    await api.put(path`/users/${name}`, { password });
+    const expected_revision = user?.revision ?? '';
+    return api.put<User>(path`/users/${name}`, { password, disconnect, expected_revision });
   };
   const secret = { type: 'password', required: true, autoComplete: 'new-password' };
   return (
     <FormDialog
-      title={user ? `Change the password of ${user}` : 'Create user'}
+      title={user ? `Change the password of ${name}` : 'Create user'}
       submit={user ? 'Save' : 'Create'}
       success={user ? 'Changed the password' : `Created ${name}`}
       disabled={!name}
       action={save}
+      outcome={stillConnected}
       onClose={onClose}
     >
       {!user && (
@@ -88,12 +96,15 @@ function SetPassword({ user, onClose }: { user?: string; onClose: () => void }) 
       <Field label="Repeat the password">
         <input {...secret} value={repeated} onChange={(event) => setRepeated(event.target.value)} />
       </Field>
-      {user && principal === `User:${user}` && <Alert>You will have to log in again.</Alert>}
+      {user && (
+        <Checkbox label="End its Kafka connections" value={disconnect} onChange={setDisconnect} />
+      )}
+      {user && principal === `User:${name}` && <Alert>You will have to log in again.</Alert>}
     </FormDialog>
   );
 }
 
-type Open = { dialog: 'password'; user?: string } | { dialog: 'delete'; user: string } | null;
+type Open = { dialog: 'password'; user?: User } | { dialog: 'delete'; user: User } | null;
 
 export function UsersPage() {
   const { read_only, principal } = useSession();
@@ -105,14 +116,14 @@ export function UsersPage() {
   const actions: Column<User> = {
     header: 'Actions',
     actions: true,
-    cell: ({ name: user }) => (
+    cell: (user) => (
       <>
         <GuardedButton
           needs={['alter', 'cluster']}
           variant="ghost"
           small
           icon="key"
-          aria-label={`Change the password of ${user}`}
+          aria-label={`Change the password of ${user.name}`}
           onClick={() => setOpen({ dialog: 'password', user })}
         />
         <GuardedButton
@@ -120,7 +131,7 @@ export function UsersPage() {
           variant="ghost"
           small
           icon="trash"
-          aria-label={`Delete ${user}`}
+          aria-label={`Delete ${user.name}`}
           onClick={() => setOpen({ dialog: 'delete', user })}
         />
       </>
@@ -169,14 +180,16 @@ export function UsersPage() {
       {open?.dialog === 'delete' && (
         <ConfirmByName
           title="Delete user"
-          name={open.user}
+          name={open.user.name}
           submit="Delete"
-          success={`Deleted ${open.user}`}
-          action={() => api.delete(path`/users/${open.user}`)}
+          success={`Deleted ${open.user.name}`}
+          action={() =>
+            api.delete(path`/users/${open.user.name}`, { expected_revision: open.user.revision })
+          }
           onClose={close}
         >
           <p>The user can no longer log in. Its ACLs remain.</p>
-          {principal === `User:${open.user}` && (
+          {principal === `User:${open.user.name}` && (
             <Alert tone="warning">You are logged in as this user.</Alert>
           )}
         </ConfirmByName>

@@ -54,12 +54,7 @@ export function CreateTopic({ onClose }: { onClose: () => void }) {
         </select>
       </Field>
       <Field label="Other configs" hint="One NAME=VALUE per line.">
-        <textarea
-          rows={3}
-          placeholder="retention.ms=86400000"
-          spellCheck={false}
-          {...bind('configs')}
-        />
+        <textarea rows={3} placeholder="retention.ms=7d" spellCheck={false} {...bind('configs')} />
       </Field>
     </FormDialog>
   );

@@ -76,22 +76,22 @@ function columnsOf(topic: string): Column<PartitionSummary>[] {
   ];
 }
 
-function AddPartitions(props: { url: string; current: number; onClose: () => void }) {
-  const [count, setCount] = useState(String(props.current + 1));
+function AddPartitions({ topic, onClose }: { topic: TopicSummary; onClose: () => void }) {
+  const [count, setCount] = useState(String(topic.partitions + 1));
   return (
     <LossDialog
       title="Add partitions"
       submit="Add"
       success="Added partitions"
-      body={{ count: Number(count) }}
-      send={(body) => api.post(props.url, body)}
-      onClose={props.onClose}
+      body={{ count: Number(count), expected_topic_id: topic.id, expected_count: topic.partitions }}
+      send={(body) => api.post(path`/topics/${topic.name}/partitions`, body)}
+      onClose={onClose}
     >
-      <Field label="Total partitions" hint={`The topic has ${props.current} now.`}>
+      <Field label="Total partitions" hint={`The topic has ${topic.partitions} now.`}>
         <input
           type="number"
           required
-          min={props.current + 1}
+          min={topic.partitions + 1}
           value={count}
           onChange={(event) => setCount(event.target.value)}
         />
@@ -107,16 +107,13 @@ function AddPartitions(props: { url: string; current: number; onClose: () => voi
 export function PartitionsTab() {
   const topic = useName();
   const { read_only } = useSession();
-  const { mirror } = useOutletContext<TopicSummary>();
-  const [adding, setAdding] = useState(false);
+  const summary = useOutletContext<TopicSummary>();
+  const [adding, setAdding] = useState<TopicSummary | null>(null);
   const [moving, setMoving] = useState<PartitionSummary | null>(null);
-  const url = path`/topics/${topic}/partitions`;
-  const paged = usePaged<PartitionSummary>(url, {});
-  const total = paged.query.data?.total;
+  const paged = usePaged<PartitionSummary>(path`/topics/${topic}/partitions`, {});
   const reassign: Column<PartitionSummary> = {
     header: 'Actions',
     actions: true,
-    optional: true,
     cell: (row) => (
       <GuardedButton
         needs={['alter', 'cluster']}
@@ -134,13 +131,12 @@ export function PartitionsTab() {
       flush
       actions={
         !read_only &&
-        !mirror && (
+        !summary.mirror && (
           <GuardedButton
             needs={['alter', 'topic', topic]}
             small
             icon="plus"
-            disabled={!total}
-            onClick={() => setAdding(true)}
+            onClick={() => setAdding(summary)}
           >
             Add partitions
           </GuardedButton>
@@ -153,8 +149,10 @@ export function PartitionsTab() {
         columns={read_only ? columnsOf(topic) : [...columnsOf(topic), reassign]}
         rowKey={(row) => row.partition}
       />
-      {adding && <AddPartitions url={url} current={total ?? 0} onClose={() => setAdding(false)} />}
-      {moving && <ReassignDialog topic={topic} current={moving} onClose={() => setMoving(null)} />}
+      {adding && <AddPartitions topic={adding} onClose={() => setAdding(null)} />}
+      {moving && (
+        <ReassignDialog topic={summary} current={moving} onClose={() => setMoving(null)} />
+      )}
     </Card>
   );
 }

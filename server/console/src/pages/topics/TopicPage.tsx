@@ -1,6 +1,6 @@
 // The header and tabs of one topic.
 import { useState } from 'react';
-import { Outlet, useNavigate } from 'react-router';
+import { Outlet, useNavigate, useOutletContext } from 'react-router';
 import { api, path } from '../../api/client';
 import { currentData, useApi } from '../../api/hooks';
 import { useAllows } from '../../api/permissions';
@@ -12,6 +12,7 @@ import { links, useName } from '../../lib/url';
 import { ConfigEditor } from '../configs/ConfigEditor';
 import { MirrorNotice } from './MirrorNotice';
 import { TopicBadges } from './TopicBadges';
+import { TrimDialog } from './TrimDialog';
 
 const TABS = ['records', 'partitions', 'consumers', 'configs'] as const;
 
@@ -36,19 +37,39 @@ function Summary({ topic }: { topic: TopicSummary }) {
 }
 
 export function ConfigsTab() {
-  const topic = useName();
+  const { name, id } = useOutletContext<TopicSummary>();
+  const url = path`/topics/${name}/configs`;
+  return <ConfigEditor title="Configs" url={url} name={name} topicId={id} level="topic" />;
+}
+
+function DeleteDialog({ topic, onClose }: { topic: TopicSummary; onClose: () => void }) {
+  const navigate = useNavigate();
   return (
-    <ConfigEditor title="Configs" url={path`/topics/${topic}/configs`} name={topic} level="topic" />
+    <ConfirmByName
+      title="Delete topic"
+      name={topic.name}
+      submit="Delete"
+      success={`Deleted ${topic.name}`}
+      action={() => api.delete(path`/topics/${topic.name}`, { expected_topic_id: topic.id })}
+      onSuccess={() => void navigate(links.topics)}
+      onClose={onClose}
+    >
+      <p>This deletes all records of the topic on every broker. It cannot be undone.</p>
+      <p className="muted">
+        <Summary topic={topic} />
+      </p>
+      {topic.mirror && <p>The source keeps its topic, and the link copies it again.</p>}
+    </ConfirmByName>
   );
 }
 
 export function TopicPage() {
   const name = useName();
-  const navigate = useNavigate();
   const { read_only } = useSession();
-  const [deleting, setDeleting] = useState(false);
-  const url = path`/topics/${name}`;
-  const query = useApi<TopicSummary>(url);
+  // A dialog keeps the topic that it was opened for.
+  const [open, setOpen] = useState<{ dialog: 'delete' | 'trim'; topic: TopicSummary } | null>(null);
+  const close = () => setOpen(null);
+  const query = useApi<TopicSummary>(path`/topics/${name}`);
   const topic = currentData(query);
   const reads = useAllows(['read', 'topic', name]) !== false;
   const writes = useAllows(['write', 'topic', name]) !== false && !topic?.mirror;
@@ -69,13 +90,23 @@ export function TopicPage() {
           topic &&
           !topic.internal &&
           !read_only && (
-            <GuardedButton
-              needs={['delete', 'topic', name]}
-              icon="trash"
-              onClick={() => setDeleting(true)}
-            >
-              Delete topic
-            </GuardedButton>
+            <>
+              {!topic.mirror && topic.cleanup_policy !== 'compact' && (
+                <GuardedButton
+                  needs={['delete', 'topic', name]}
+                  onClick={() => setOpen({ dialog: 'trim', topic })}
+                >
+                  Trim
+                </GuardedButton>
+              )}
+              <GuardedButton
+                needs={['delete', 'topic', name]}
+                icon="trash"
+                onClick={() => setOpen({ dialog: 'delete', topic })}
+              >
+                Delete topic
+              </GuardedButton>
+            </>
           )
         }
       />
@@ -88,20 +119,8 @@ export function TopicPage() {
           </>
         )}
       </Loaded>
-      {deleting && (
-        <ConfirmByName
-          title="Delete topic"
-          name={name}
-          submit="Delete"
-          success={`Deleted ${name}`}
-          action={() => api.delete(url)}
-          onSuccess={() => void navigate(links.topics)}
-          onClose={() => setDeleting(false)}
-        >
-          <p>This deletes all records of the topic on every broker. It cannot be undone.</p>
-          {topic?.mirror && <p>The source keeps its topic, and the link copies it again.</p>}
-        </ConfirmByName>
-      )}
+      {open?.dialog === 'delete' && <DeleteDialog topic={open.topic} onClose={close} />}
+      {open?.dialog === 'trim' && <TrimDialog topic={open.topic} onClose={close} />}
     </>
   );
 }

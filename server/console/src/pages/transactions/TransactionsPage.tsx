@@ -39,7 +39,6 @@ const COLUMNS: Column<Transaction>[] = [
   { header: 'State', cell: ({ state }) => <Badge tone={TONES[state]}>{state}</Badge> },
   {
     header: 'Topics',
-    optional: true,
     cell: ({ topics }) => <TopicLinks topics={topics.map(({ topic }) => topic)} />,
   },
   {
@@ -56,26 +55,33 @@ const COLUMNS: Column<Transaction>[] = [
   },
   { header: 'Producer id', numeric: true, optional: true, cell: (row) => row.producer_id },
   { header: 'Epoch', numeric: true, optional: true, cell: (row) => row.producer_epoch },
+  { header: 'Coordinator', numeric: true, optional: true, cell: (row) => row.coordinator },
 ];
 
 function AbortDialog({ transaction, onClose }: { transaction: Transaction; onClose: () => void }) {
-  const { id, topics } = transaction;
+  const { id, topics, producer_id, producer_epoch, start_time_ms } = transaction;
+  const identity = {
+    expected_producer_id: producer_id,
+    expected_producer_epoch: producer_epoch,
+    expected_start_time_ms: start_time_ms,
+  };
   return (
     <ConfirmByName
       title="Abort transaction"
       name={id}
       submit="Abort transaction"
       success="Transaction aborted"
-      action={() => api.post(path`/transactions/${id}/abort`)}
+      action={() => api.post(path`/transactions/${id}/abort`, undefined, identity)}
       onClose={onClose}
     >
       <p>
-        This aborts the open transaction of this id and fences its producer. Consumers with{' '}
+        This aborts the transaction below and fences its producer. Consumers with{' '}
         <code>read_committed</code> skip its records and continue.
       </p>
       <Details
         items={[
-          ['Started', formatTime(transaction.start_time_ms)],
+          ['Started', formatTime(start_time_ms)],
+          ['Producer', `${producer_id}, epoch ${producer_epoch}`],
           ['Partitions', <TopicPartitions topics={topics} />],
         ]}
       />
