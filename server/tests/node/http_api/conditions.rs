@@ -26,7 +26,8 @@ pub(super) async fn commit(http: &Http, group: &str, offset: i64) {
 
 #[tokio::test]
 async fn a_topic_that_was_created_again_or_changed_refuses_requests_for_the_earlier_one() {
-    let nodes = Plan::new().start_all([1, 2, 3]).await;
+    let plan = Plan::new();
+    let nodes = plan.start_all([1, 2, 3]).await;
     let http = Http::new(&nodes[0]);
     let topic = json!({"name": "t", "partitions": 1, "configs": {"retention.ms": "7d"}});
     let old = create(&http, topic.clone()).await;
@@ -80,7 +81,8 @@ async fn a_topic_that_was_created_again_or_changed_refuses_requests_for_the_earl
 
 #[tokio::test]
 async fn a_later_transaction_and_later_offsets_survive_requests_for_earlier_ones() {
-    let nodes = Plan::new().start_all([1, 2, 3]).await;
+    let plan = Plan::new();
+    let nodes = plan.start_all([1, 2, 3]).await;
     let http = Http::new(&nodes[0]);
     create(&http, json!({"name": "t", "partitions": 1})).await;
     let abort = async || {
@@ -130,7 +132,8 @@ async fn a_later_transaction_and_later_offsets_survive_requests_for_earlier_ones
 
 #[tokio::test]
 async fn users_quotas_and_acls_are_changed_only_as_seen_and_warn_of_unlikely_names() {
-    let nodes = start_cluster_with(&Plan::new(), &secured()).await;
+    let plan = Plan::new();
+    let nodes = start_cluster_with(&plan, &secured()).await;
     super::client::add_users(&nodes, &["root"]).await;
     let http = Http::new(&nodes[0]).user("root");
     let user = "/api/v1/users/dana";

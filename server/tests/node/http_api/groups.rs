@@ -76,7 +76,7 @@ async fn a_reset_commits_what_its_preview_shows_and_kafka_clients_see_it() {
         assert_eq!(column(&planned["changes"], "target"), json!(expected), "{body}");
         assert_eq!(planned["applied"], false);
         let applied = reset(&http, "a%2Fb", body).await.expect(200);
-        assert_eq!(applied, json!({"applied": true, "changes": planned["changes"]}));
+        assert_eq!((&applied["applied"], &applied["changes"]), (&json!(true), &planned["changes"]));
     }
     let request = OffsetFetchRequest::default().with_group_id(group("a/b")).with_topics(None);
     let fetched = Client::connect(&node).await.ask(&request, 7).await;

@@ -15,7 +15,8 @@ fn column(rows: &Value, name: &str) -> Value {
 
 #[tokio::test]
 async fn a_trim_deletes_what_its_dry_run_has_shown_through_any_node() {
-    let nodes = Plan::new().start_all([1, 2, 3]).await;
+    let plan = Plan::new();
+    let nodes = plan.start_all([1, 2, 3]).await;
     let http = Http::new(&nodes[0]);
     create(&http, json!({"name": "t", "partitions": 3})).await;
     let records = [0, 0, 0, 0, 1, 2].map(|partition| json!({"partition": partition}));
