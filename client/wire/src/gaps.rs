@@ -6,7 +6,7 @@
 
 use std::ops::Range;
 
-/// Shorter ranges without records, as compaction leaves them, count as records.
+/// Shorter ranges without records, as compaction leaves them, count as records unless they are known to be lost.
 pub const LENGTH_MIN: i64 = 1 << 16;
 /// Beyond this many, the shortest gap is forgotten.
 pub const GAPS_MAX: usize = 16;
@@ -32,7 +32,11 @@ impl Gaps {
     }
 
     /// Adds offsets without records. A short range counts only if it extends a gap.
-    pub fn add(&mut self, mut new: Range<i64>) {
+    pub fn add(&mut self, new: Range<i64>) {
+        self.insert(new, LENGTH_MIN);
+    }
+
+    fn insert(&mut self, mut new: Range<i64>, length_min: i64) {
         if new.start < 0 || new.is_empty() {
             return;
         }
@@ -41,7 +45,7 @@ impl Gaps {
         for gap in self.0.drain(first..after) {
             new = new.start.min(gap.start)..new.end.max(gap.end);
         }
-        if new.end - new.start >= LENGTH_MIN {
+        if first < after || new.end - new.start >= length_min {
             self.0.insert(first, new);
         }
         if self.0.len() > GAPS_MAX {
@@ -53,8 +57,8 @@ impl Gaps {
 
     /// Forgets the offsets from `end` on, which the log does not have.
     pub fn truncate(&mut self, end: i64) {
+        self.0.retain(|gap| gap.end <= end || end.saturating_sub(gap.start) >= LENGTH_MIN);
         self.0.iter_mut().for_each(|gap| gap.end = gap.end.min(end));
-        self.0.retain(|gap| gap.end.saturating_sub(gap.start) >= LENGTH_MIN);
     }
 
     /// The end of the newest gap, or 0.
@@ -121,9 +125,10 @@ impl Gaps {
     }
 }
 
+/// Takes ranges that are known to be gaps, however short.
 impl Extend<Range<i64>> for Gaps {
     fn extend<I: IntoIterator<Item = Range<i64>>>(&mut self, ranges: I) {
-        ranges.into_iter().for_each(|range| self.add(range));
+        ranges.into_iter().for_each(|range| self.insert(range, 1));
     }
 }
 
@@ -149,7 +154,12 @@ mod tests {
     #[test]
     fn pieces_join_and_short_ranges_are_no_gaps() {
         let pieces = [5..9, 100..M / 2, M / 2..M - 1, M - 1..M, M + 10..3 * M, 200..300];
-        assert_eq!(Gaps::from_iter(pieces), two());
+        let mut gaps = Gaps::NONE;
+        pieces.into_iter().for_each(|piece| gaps.add(piece));
+        assert_eq!(gaps, two());
+        gaps.extend(std::iter::once(5..9));
+        gaps.truncate(50);
+        assert_eq!(Gaps::decode(&gaps.encode()).count(0..50), 46, "unless they are known");
         assert_eq!(Gaps::decode(&two().encode()), two());
         assert!(Gaps::from_bounds(&[-5, M, M, 0, i64::MIN, i64::MAX, 7]).is_empty());
     }

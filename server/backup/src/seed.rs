@@ -310,6 +310,9 @@ impl Job<'_> {
                 term: self.seeder.term,
                 keeps_producers: self.seeder.keeps_producers,
                 is_mirror: topic.is_mirror(),
+                lost: (self.replica.gaps.iter().map(|gap| gap.start..gap.end))
+                    .filter(|_| self.seeder.started_ms.is_some())
+                    .collect(),
                 continues_at: self.seeder.started_ms.filter(|_| topic.skips_lost_offsets()).map(
                     |ms| succession::offset_after(Offset(chain.end.max(placed.gaps.end())), ms),
                 ),

@@ -45,6 +45,8 @@ pub struct SeedPlan {
     pub is_mirror: bool,
     /// The offset of the first new record, after a gap.
     pub continues_at: Option<Offset>,
+    /// The offsets whose records the restore leaves out. They become gaps too.
+    pub lost: Vec<Range<i64>>,
 }
 
 /// A replica that is being built.
@@ -163,7 +165,9 @@ impl Seed {
             .continues_at
             .filter(|_| !mutation::is_on(Mutation::NoGap))
             .unwrap_or_default();
+        let (progress, lost) = (Arc::clone(&self.progress), std::mem::take(&mut self.plan.lost));
         let writer = self.writer(end)?;
+        progress.gaps.lock().extend(lost);
         if log.state().end_offset.0 != end {
             return Err(missing(log.state().end_offset.0));
         }
@@ -283,6 +287,7 @@ mod tests {
             voters: vec![replica],
             term: Term(2),
             keeps_producers: true,
+            lost: Vec::new(),
             is_mirror: false,
             continues_at: None,
         };
