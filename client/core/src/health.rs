@@ -91,8 +91,10 @@ pub enum HealthStatus {
 pub struct HealthCheck {
     /// One of [`HealthCheck::NAMES`].
     pub name: &'static str,
-    /// Empty if the check passed.
+    /// The most serious first. Empty if the check passed, or if an earlier check says why this one is `Unknown` too.
     pub findings: Vec<HealthFinding>,
+    /// The finding that says what it could not cover is listed under another check.
+    is_partial: bool,
 }
 
 /// One kind of problem, with everything that it affects.
@@ -107,9 +109,9 @@ pub struct HealthFinding {
     pub remedy: String,
     /// The brokers that cause it.
     pub brokers: Vec<BrokerId>,
-    /// How many partitions it affects.
+    /// How many partitions it affects, including those of internal topics.
     pub partition_count: usize,
-    /// The first five of them, as `topic-number`.
+    /// Five of them as `topic-number`, internal ones last.
     pub partitions: Vec<String>,
 }
 
@@ -154,6 +156,11 @@ impl ClusterHealth {
         self.view.partitions().count()
     }
 
+    /// How many of them belong to internal topics.
+    pub fn internal_partition_count(&self) -> usize {
+        self.view.partitions().filter(|placed| placed.is_internal()).count()
+    }
+
     /// The partitions that have a replica on `broker`. jangbu includes the topics that the user may not describe.
     pub fn replicas_on(&self, broker: BrokerId) -> Vec<crate::TopicPartition> {
         let held = self.view.partitions().filter(|it| it.state.replicas.contains(&broker.0));
@@ -182,15 +189,12 @@ impl ClusterHealth {
         let view = &self.view;
         let mut tolerance = quorum::fault_tolerance(view);
         tolerance.extend(partitions::fault_tolerance(view));
-        vec![
-            HealthCheck { name: QUORUM, findings: quorum::check(view) },
-            HealthCheck {
-                name: BROKERS,
-                findings: bootstrap::check(view)
-                    .into_iter()
-                    .chain(brokers::liveness(view))
-                    .collect(),
-            },
+        merge_unknown(vec![
+            HealthCheck::new(QUORUM, quorum::check(view)),
+            HealthCheck::new(
+                BROKERS,
+                bootstrap::check(view).into_iter().chain(brokers::liveness(view)).collect(),
+            ),
             partitions::check(view, OFFLINE, partitions::offline(view)),
             partitions::check(view, UNDER_REPLICATED, partitions::under_replicated(view)),
             partitions::check(view, MIN_INSYNC, partitions::below_min_insync(view)),
@@ -200,21 +204,21 @@ impl ClusterHealth {
                 damage::records(view).chain(partitions::corrupt(view)).collect(),
             ),
             partitions::check(view, FAULT_TOLERANCE, tolerance),
-            HealthCheck {
-                name: DISKS,
-                findings: brokers::disks(view).into_iter().chain(damage::disks(view)).collect(),
-            },
-            HealthCheck { name: CLOCK_SKEW, findings: brokers::clock_skew(view) },
-            HealthCheck { name: VERSIONS, findings: brokers::versions(view) },
-            HealthCheck { name: SCRUB, findings: brokers::scrub(view) },
-            HealthCheck { name: CERTIFICATES, findings: certificates::check(view) },
-            HealthCheck { name: BACKUP, findings: backup::check(view) },
-            HealthCheck { name: DEAD_LETTERS, findings: dead_letters::check(view) },
-            HealthCheck { name: CONFLICTS, findings: conflicts::check(view) },
-            HealthCheck { name: LINKS, findings: links::check(view) },
-            HealthCheck { name: GROUP_ACLS, findings: group_acls::check(view) },
-            HealthCheck { name: ACCESS, findings: access::check(view) },
-        ]
+            HealthCheck::new(
+                DISKS,
+                brokers::disks(view).into_iter().chain(damage::disks(view)).collect(),
+            ),
+            HealthCheck::new(CLOCK_SKEW, brokers::clock_skew(view)),
+            HealthCheck::new(VERSIONS, brokers::versions(view)),
+            HealthCheck::new(SCRUB, brokers::scrub(view)),
+            HealthCheck::new(CERTIFICATES, certificates::check(view)),
+            HealthCheck::new(BACKUP, backup::check(view)),
+            HealthCheck::new(DEAD_LETTERS, dead_letters::check(view)),
+            HealthCheck::new(CONFLICTS, conflicts::check(view)),
+            HealthCheck::new(LINKS, links::check(view)),
+            HealthCheck::new(GROUP_ACLS, group_acls::check(view)),
+            HealthCheck::new(ACCESS, access::check(view)),
+        ])
     }
 
     /// What would fail if `broker` stopped now; stopping it is safe if all checks are healthy. `None` if the cluster has no
@@ -222,9 +226,29 @@ impl ClusterHealth {
     pub fn checks_for_stopping(&self, broker: BrokerId) -> Option<Vec<HealthCheck>> {
         let mut checks = stop::checks(&self.view, broker.0)?;
         let mixed = bootstrap::check(&self.view);
-        checks.extend(mixed.map(|it| HealthCheck { name: BROKERS, findings: vec![it] }));
+        checks.extend(mixed.map(|it| HealthCheck::new(BROKERS, vec![it])));
         Some(checks)
     }
+}
+
+/// Lists a reason that several checks are incomplete for only once, under the first of them.
+fn merge_unknown(mut checks: Vec<HealthCheck>) -> Vec<HealthCheck> {
+    let mut rest = &mut checks[..];
+    while let Some((check, later)) = rest.split_first_mut() {
+        for first in check.findings.iter_mut().filter(|it| it.status == HealthStatus::Unknown) {
+            let mut names = Vec::new();
+            for other in later.iter_mut().filter(|other| other.findings.contains(first)) {
+                other.findings.retain(|finding| finding != first);
+                other.is_partial = true;
+                names.push(other.name);
+            }
+            if !names.is_empty() {
+                first.reason = format!("{} (also for {})", first.reason, names.join(", "));
+            }
+        }
+        rest = later;
+    }
+    checks
 }
 
 impl HealthStatus {
@@ -268,9 +292,15 @@ impl HealthCheck {
         ACCESS,
     ];
 
-    /// The status of its most serious finding.
+    fn new(name: &'static str, mut findings: Vec<HealthFinding>) -> Self {
+        findings.sort_by_key(|finding| std::cmp::Reverse(finding.status));
+        Self { name, findings, is_partial: false }
+    }
+
+    /// The status of its most serious finding, and at least `Unknown` if it could not cover the whole cluster.
     pub fn status(&self) -> HealthStatus {
-        self.findings.iter().map(|finding| finding.status).max().unwrap_or(HealthStatus::Ok)
+        let least = if self.is_partial { HealthStatus::Unknown } else { HealthStatus::Ok };
+        self.findings.iter().map(|finding| finding.status).fold(least, Ord::max)
     }
 }
 

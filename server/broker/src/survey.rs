@@ -15,6 +15,7 @@ mod partitions;
 mod poll;
 mod readiness;
 mod report;
+mod transfers;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock, Weak};
@@ -33,7 +34,7 @@ pub(crate) use self::report::probe_disk;
 pub use self::report::report;
 use crate::Broker;
 use crate::endpoints::ListenerView;
-use jangbu_base::protocol::proto::health::{Node, Partition, Snapshot, node::State};
+use jangbu_base::protocol::proto::health::{Node, Snapshot, node::State};
 use jangbu_base::protocol::proto::links::Summary;
 use jangbu_base::protocol::proto::peer::quorum_state::Member;
 use jangbu_boxed::boxed;
@@ -51,8 +52,10 @@ const SURVEY_MAX: Duration = Duration::from_secs(7);
 const CATCH_UP: Duration = Duration::from_millis(1500);
 /// The interval at which its progress is checked.
 const CATCH_UP_POLL: Duration = Duration::from_millis(50);
-/// The pause before the second round, which outlasts a leadership transfer.
+/// The pause between rounds, which outlasts most leadership transfers.
 const TRANSFER: Duration = Duration::from_millis(300);
+/// How long rounds are repeated for a partition that can still get a leader. A busy machine takes seconds for a transfer.
+const TRANSFERS_MAX: Duration = Duration::from_secs(4);
 
 /// Bounds the work that health requests cause on a node.
 #[derive(Debug)]
@@ -116,16 +119,15 @@ impl Observer<'_> {
             return Snapshot { node, nodes: vec![own], ..Snapshot::default() };
         };
         let begun = Instant::now();
-        let snapshot = self.round(controller).await;
-        // Nodes report at different instants, so during a transfer they disagree about the leader.
-        let is_unsettled =
-            |p: &Partition| p.leader.is_none() || p.stalled || !p.misrouting.is_empty();
-        let mut partitions = snapshot.topics.iter().flat_map(|topic| &topic.partitions);
-        if snapshot.controller.is_some() && partitions.any(is_unsettled) {
+        let mut snapshot = self.round(controller).await;
+        let mut repeats = snapshot.controller.is_some() && transfers::has_unsettled(&snapshot);
+        while repeats {
             sleep(TRANSFER).await;
-            return timeout_at(begun + SURVEY_MAX, self.round(controller))
-                .await
-                .unwrap_or(snapshot);
+            let Ok(later) = timeout_at(begun + SURVEY_MAX, self.round(controller)).await else {
+                break;
+            };
+            snapshot = transfers::combine(snapshot, later);
+            repeats = transfers::may_settle(&snapshot) && begun.elapsed() < TRANSFERS_MAX;
         }
         snapshot
     }

@@ -21,7 +21,7 @@ pub(super) fn check(
         let reason = "not fully checked: the topic list may be out of date without a quorum";
         findings.push(HealthFinding::new(Unknown, reason.to_owned(), "", &[]));
     }
-    HealthCheck { name, findings }
+    HealthCheck::new(name, findings)
 }
 
 pub(super) fn offline(view: &View) -> Vec<HealthFinding> {

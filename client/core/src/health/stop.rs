@@ -33,10 +33,10 @@ pub(super) fn checks(view: &View, stopped: i32) -> Option<Vec<HealthCheck>> {
     let what = "would reject writes with acks=all: min.insync.replicas requires every replica";
     tolerance.extend(strict.finding(Critical, (what, cause), ACCEPT));
     Some(vec![
-        HealthCheck { name: QUORUM, findings: quorum },
-        HealthCheck { name: OFFLINE, findings: Vec::from_iter(offline) },
-        HealthCheck { name: MIN_INSYNC, findings: Vec::from_iter(below) },
-        HealthCheck { name: FAULT_TOLERANCE, findings: tolerance },
+        HealthCheck::new(QUORUM, quorum),
+        HealthCheck::new(OFFLINE, Vec::from_iter(offline)),
+        HealthCheck::new(MIN_INSYNC, Vec::from_iter(below)),
+        HealthCheck::new(FAULT_TOLERANCE, tolerance),
     ])
 }
 

@@ -120,6 +120,23 @@ fn with_one_broker_down_no_other_can_stop() {
 }
 
 #[test]
+fn a_silent_broker_is_one_finding_and_internal_partitions_are_counted_apart() {
+    let mut snapshot = cluster(3, 3);
+    let internal = Topic { name: "__consumer_offsets".to_owned(), ..snapshot.topics[0].clone() };
+    snapshot.topics.insert(0, internal);
+    kill(&mut snapshot, 2);
+    let checks = health(&snapshot).checks();
+    let findings = checks.iter().flat_map(|check| &check.findings);
+    let unknown = Vec::from_iter(findings.filter(|finding| finding.status == Unknown));
+    assert_eq!(unknown.len(), 1, "{unknown:?}");
+    assert!(unknown[0].reason.contains("from broker 2 (also for clock_skew, scrub"), "{unknown:?}");
+    assert_eq!(checks.iter().find(|check| check.name == SCRUB).unwrap().status(), Unknown);
+    let behind = finding(&snapshot, UNDER_REPLICATED);
+    assert!(behind.reason.starts_with("1 partition (and 1 internal) under-"), "{behind:?}");
+    assert_eq!(behind.partitions, ["t-0", "__consumer_offsets-0"]);
+}
+
+#[test]
 fn a_lost_majority_is_named_although_the_metadata_shows_a_leader_and_a_full_isr() {
     let mut snapshot = cluster(4, 3);
     kill(&mut snapshot, 1);
@@ -132,7 +149,8 @@ fn a_lost_majority_is_named_although_the_metadata_shows_a_leader_and_a_full_isr(
         assert_eq!(finding(&snapshot, OFFLINE).partitions, ["t-0"]);
         assert_eq!(obstacles(&snapshot, 3), [QUORUM], "it could not start again");
     }
-    assert_eq!(finding(&snapshot, CORRUPT).status, Unknown);
+    let checks = health(&snapshot).checks();
+    assert_eq!(checks.iter().find(|check| check.name == CORRUPT).unwrap().status(), Unknown);
 }
 
 #[test]

@@ -43,37 +43,55 @@ pub(super) fn about_brokers(
 /// The partitions that have one problem in common.
 #[derive(Debug, Default)]
 pub(super) struct Affected {
+    user: Counted,
+    internal: Counted,
+    brokers: BTreeSet<i32>,
+}
+
+#[derive(Debug, Default)]
+struct Counted {
     count: usize,
     names: Vec<String>,
-    brokers: BTreeSet<i32>,
 }
 
 impl Affected {
     /// Adds a partition and the brokers that cause its problem.
     pub(super) fn add(&mut self, placed: Placed<'_>, causes: impl IntoIterator<Item = i32>) {
-        self.count += 1;
-        if self.names.len() < PARTITIONS_MAX {
-            self.names.push(format!("{}-{}", placed.topic.name, placed.number));
+        let kind = if placed.is_internal() { &mut self.internal } else { &mut self.user };
+        kind.count += 1;
+        if kind.names.len() < PARTITIONS_MAX {
+            kind.names.push(format!("{}-{}", placed.topic.name, placed.number));
         }
         self.brokers.extend(causes);
     }
 
-    /// `3 partitions {what}; {cause} brokers 2, 3`, or `None` if there are none.
+    /// `3 partitions (and 50 internal) {what}; {cause} brokers 2, 3`, or `None` if there are none.
     pub(super) fn finding(
         self,
         status: HealthStatus,
         (what, cause): (&str, &str),
         remedy: &str,
     ) -> Option<HealthFinding> {
-        let (count, ids) = (self.count, Vec::from_iter(self.brokers));
-        let mut reason = format!("{count} partition{} {what}", if count == 1 { "" } else { "s" });
+        let (count, ids) = (self.user.count + self.internal.count, Vec::from_iter(self.brokers));
+        let noun = |count| if count == 1 { "partition" } else { "partitions" };
+        let mut reason = match (self.user.count, self.internal.count) {
+            (user, 0) => format!("{user} {} {what}", noun(user)),
+            (0, internal) => format!("{internal} internal {} {what}", noun(internal)),
+            (user, internal) => format!("{user} {} (and {internal} internal) {what}", noun(user)),
+        };
         if !ids.is_empty() {
             reason = format!("{reason}; {cause} {}", brokers(&ids));
         }
         let finding = HealthFinding::new(status, reason, remedy, &ids);
         (count > 0).then_some(HealthFinding {
             partition_count: count,
-            partitions: self.names,
+            partitions: self
+                .user
+                .names
+                .into_iter()
+                .chain(self.internal.names)
+                .take(PARTITIONS_MAX)
+                .collect(),
             ..finding
         })
     }

@@ -8,6 +8,10 @@ use super::wire::{Node, Partition, Snapshot, State, Topic, Vitals};
 pub(super) const SYNC_SLOW_MS: u64 = 500;
 pub(super) const SYNC_HUNG_MS: u64 = 5_000;
 
+/// Those of jangbu and of Kafka.
+const INTERNAL_TOPICS: [&str; 4] =
+    ["__consumer_offsets", "__transaction_state", "__jangbu_schemas", "__share_group_state"];
+
 /// The kind of broker that a snapshot came from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Source {
@@ -122,6 +126,10 @@ impl View {
 }
 
 impl<'a> Placed<'a> {
+    pub(super) fn is_internal(self) -> bool {
+        INTERNAL_TOPICS.contains(&self.topic.name.as_str())
+    }
+
     pub(super) fn replication_factor(self) -> usize {
         self.state.replicas.len()
     }

@@ -68,6 +68,7 @@ async fn check(config: &Config, security: &Security, args: &HealthArgs) -> anyho
         reported_by: Some(health.reported_by().0).filter(|id| *id >= 0),
         broker_count: health.broker_count(),
         partition_count: health.partition_count(),
+        internal_partition_count: health.internal_partition_count(),
         disks: health.disks(),
         damaged: health.damaged_ranges(),
     })

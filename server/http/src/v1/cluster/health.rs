@@ -45,7 +45,7 @@ enum HealthStatus {
 struct HealthCheck {
     name: String,
     status: HealthStatus,
-    /// Empty if the check passed.
+    /// The most serious first. Empty if the check passed, or if an earlier check says why this one is `unknown` too.
     findings: Vec<HealthFinding>,
 }
 
@@ -60,8 +60,9 @@ struct HealthFinding {
     remedy: Option<String>,
     /// The brokers that cause it.
     brokers: Vec<i32>,
+    /// Includes the partitions of internal topics.
     partition_count: usize,
-    /// The first five affected partitions, as `topic-number`.
+    /// Five affected partitions as `topic-number`, internal ones last.
     partitions: Vec<String>,
 }
 

@@ -16,6 +16,7 @@ pub(super) struct Verdict {
     pub(super) reported_by: Option<i32>,
     pub(super) broker_count: usize,
     pub(super) partition_count: usize,
+    pub(super) internal_partition_count: usize,
     pub(super) disks: Vec<BrokerDisk>,
     pub(super) damaged: Vec<DamagedRange>,
 }
@@ -68,13 +69,19 @@ impl Verdict {
     }
 
     fn lines(&self) -> Vec<String> {
-        let (brokers, partitions) =
-            (counted(self.broker_count, "broker"), counted(self.partition_count, "partition"));
+        let (brokers, internal) =
+            (counted(self.broker_count, "broker"), self.internal_partition_count);
+        let mut partitions = counted(self.partition_count - internal, "partition");
+        if internal > 0 {
+            partitions = format!("{partitions} and {internal} internal");
+        }
         let source =
             self.reported_by.map(|id| format!(", as seen by broker {id}")).unwrap_or_default();
         let mut lines = vec![format!("{} ({brokers}, {partitions}{source})", self.headline())];
         let width = self.checks.iter().map(|check| check.name.len()).max().unwrap_or(0);
-        for check in &self.checks {
+        let mut checks = Vec::from_iter(&self.checks);
+        checks.sort_by_key(|check| std::cmp::Reverse(check.status()));
+        for check in checks {
             let status = match self.is_ignored(check) && !check.status().is_healthy() {
                 true => "ignored",
                 false => check.status().name(),
