@@ -251,6 +251,9 @@ impl Provider {
                 "the identity provider refused the code: {}",
                 refusal.error()
             )),
+            RequestTokenError::Request(error) => {
+                Error::Unavailable(format!("its token endpoint: {error}"))
+            }
             error => Error::Unavailable(causes(&error)),
         })?;
         let keys = async { KeySet::parse(&self.http.get(&secure_uri(&metadata.jwks_uri)?).await?) };
@@ -320,7 +323,17 @@ impl<'a> oauth2::AsyncHttpClient<'a> for Http {
     type Future = futures_util::future::BoxFuture<'a, io::Result<oauth2::HttpResponse>>;
 
     fn call(&'a self, request: oauth2::HttpRequest) -> Self::Future {
-        Box::pin(async { self.send(request).await.map_err(io::Error::other) })
+        Box::pin(async { self.send(request).await.and_then(in_protocol).map_err(io::Error::other) })
+    }
+}
+
+/// Passes on tokens and refusals (RFC 6749, section 5). Of a provider's or a proxy's failure, only the status means anything.
+fn in_protocol(response: oauth2::HttpResponse) -> Result<oauth2::HttpResponse, String> {
+    let status = response.status();
+    let is_refusal = || serde_json::from_slice::<BasicErrorResponse>(response.body()).is_ok();
+    match status.is_success() || (status.is_client_error() && is_refusal()) {
+        true => Ok(response),
+        false => Err(format!("HTTP status {status}")),
     }
 }
 
@@ -338,5 +351,20 @@ fn secure_uri(url: &str) -> Result<Uri, String> {
         Some("https") => Ok(uri),
         Some("http") if is_loopback(&uri) => Ok(uri),
         _ => Err(format!("{url:.200?} is not an https URL")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_refusal_in_the_protocol_is_parsed() {
+        let failure = |status, body: &str| {
+            in_protocol(hyper::Response::builder().status(status).body(body.into()).unwrap()).err()
+        };
+        assert_eq!(failure(400_u16, r#"{"error": "invalid_grant"}"#), None);
+        assert_eq!(failure(500, "{}").unwrap(), "HTTP status 500 Internal Server Error");
+        assert_eq!(failure(403, "<html>").unwrap(), "HTTP status 403 Forbidden");
     }
 }
