@@ -11,6 +11,7 @@ mod format;
 pub mod frame;
 mod json;
 mod json_text;
+pub mod key_forms;
 pub mod limits;
 pub mod memory;
 mod protobuf;

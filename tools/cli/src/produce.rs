@@ -217,7 +217,7 @@ pub struct KeySchemaArgs {
     /// Encode keys with the schema of this subject
     #[arg(long, value_name = "SUBJECT")]
     pub key_schema: Option<String>,
-    /// Version of --key-schema [default: the latest; `get` tries the last 10]
+    /// Version of --key-schema [default: the latest; `get` tries the last 100]
     #[arg(long, value_name = "N", requires = "key_schema", value_parser = clap::value_parser!(i32).range(1..))]
     pub key_schema_version: Option<i32>,
     /// Protobuf message of keys [default: the first in the schema]

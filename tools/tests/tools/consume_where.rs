@@ -63,6 +63,11 @@ fn matches_are_printed_as_a_plain_consume_prints_them() {
         4
     );
     assert_eq!(consume(&["--where", "true"]), "");
+    let misspelt = cluster.run(&["consume", "t", "--from-beginning", "--where", "value.m == 7"]);
+    assert!(
+        String::from_utf8_lossy(&misspelt.stderr).contains("the field value.m"),
+        "{misspelt:?}"
+    );
 }
 
 #[test]

@@ -27,7 +27,7 @@ async fn value(events: &mut Events) -> Value {
 }
 
 /// The partitions and offsets of the matches, and the data of the `end` event.
-async fn search(http: &Http, path: &str) -> (Vec<(i64, i64)>, Value) {
+pub(super) async fn search(http: &Http, path: &str) -> (Vec<(i64, i64)>, Value) {
     let (mut events, mut found) = (http.events(path).await, Vec::new());
     loop {
         let Event { name, data, .. } = events.next().await.expect("an end event");
@@ -103,7 +103,7 @@ async fn a_search_resumes_through_every_budget_on_any_node_and_keeps_its_end() {
     let path = format!("{T}/search?where=value.n%3D%3D7");
     let (early, end) = search(&Http::new(&nodes[0]), &format!("{path}&timestamp=8&until=57")).await;
     assert_eq!(early.iter().map(|found| found.1).collect::<Vec<_>>(), [32; 3]);
-    assert_eq!([&end["scanned_records"], &end["total_records"], &end["matches"]], [147, 147, 3]);
+    assert_eq!([&end["scanned_records"], &end["total_records"], &end["matches"]], [276, 276, 3]);
     let (mut all, _) = search(&Http::new(&nodes[0]), &path).await;
     assert_eq!(all.len(), 12);
     for (budget, reason) in

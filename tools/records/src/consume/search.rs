@@ -61,6 +61,7 @@ struct Report {
     total_records: u64,
     errors: u64,
     first_error: Option<String>,
+    missing_fields: Option<Vec<String>>,
     cursor: String,
     reason: Option<String>,
 }
@@ -229,6 +230,10 @@ impl Search<'_> {
             self.earlier.scanned_records += finished.scanned_records;
             self.earlier.errors += finished.errors;
             self.earlier.first_error = self.earlier.first_error.take().or(finished.first_error);
+            if let Some(fields) = finished.missing_fields {
+                let missing = self.earlier.missing_fields.get_or_insert_with(|| fields.clone());
+                missing.retain(|field| fields.contains(field));
+            }
             match streamed {
                 Ok(Next::Stop) => break,
                 Ok(Next::Read | Next::Resume) => {}
@@ -335,6 +340,10 @@ impl Search<'_> {
     /// Fails if the filter could not be evaluated for some records, which may hide matches.
     fn conclude(&self) -> anyhow::Result<()> {
         let Report { scanned_records, errors, first_error, .. } = &self.earlier;
+        for field in self.earlier.missing_fields.iter().flatten() {
+            let text = format!("none of the searched records has the field {field}");
+            output::warning(&output::visible(&text), self.json);
+        }
         if *errors > 0 {
             let first = output::visible(first_error.as_deref().unwrap_or("unknown"));
             let errors = output::grouped(*errors);

@@ -6,23 +6,10 @@ use anyhow::anyhow;
 use bytes::Bytes;
 use jangbu_cli::GetArgs;
 use jangbu_client::{Client, KeyQuery, KeySearch, Received};
-use jangbu_formats::read::compact_json;
 use jangbu_formats::read::encode::Target;
-use jangbu_schemas::SchemaType;
-use jangbu_schemas::frame::{KEY_HEADER, split_prefix};
+use jangbu_schemas::key_forms::{self, Form, VERSIONS_MAX};
 
 use crate::resolver;
-
-/// The newest versions of the subject that are tried.
-const VERSIONS_MAX: usize = 10;
-
-/// Bytes that the key may be stored as.
-#[derive(Debug, PartialEq, Eq)]
-struct Form {
-    bytes: Bytes,
-    /// Without the header, these bytes are another key.
-    needs_header: bool,
-}
 
 /// The records of all forms of the key, newest first.
 pub(super) async fn search(
@@ -34,9 +21,9 @@ pub(super) async fn search(
     let recency = |found: &Received| (found.record.timestamp_ms, found.offset);
     let mut searches = Vec::new();
     for form in forms(args, subject).await? {
-        let mut search = client.search(&args.topic, &query(form.bytes)).await?;
+        let mut search = client.search(&args.topic, &query(form.bytes.clone().into())).await?;
         search.answer.records.retain(|found| {
-            !form.needs_header || found.record.headers.iter().any(|each| each.name == KEY_HEADER)
+            form.accepts(found.record.headers.iter().map(|each| each.name.as_bytes()))
         });
         searches.push(search);
     }
@@ -62,76 +49,11 @@ async fn forms(args: &GetArgs, subject: &str) -> anyhow::Result<Vec<Form>> {
             resolver.registry().versions(subject, false).await?
         }
     };
-    let (mut forms, mut mismatch) = (Vec::new(), None);
+    let mut encodings = Vec::new();
     for version in versions.into_iter().rev().take(VERSIONS_MAX) {
         let resolved = resolver.resolve_subject(subject, Some(version)).await?;
         let target = Target::new(resolved, subject, args.key_schema.key_message.clone())?;
-        match target.key(args.key.as_bytes()) {
-            Ok(framed) => {
-                for form in forms_of(&framed, target.kind()) {
-                    if !forms.contains(&form) {
-                        forms.push(form);
-                    }
-                }
-            }
-            Err(reason) => _ = mismatch.get_or_insert(reason),
-        }
+        encodings.push((target.kind(), target.key(args.key.as_bytes())));
     }
-    match mismatch {
-        Some(reason) if forms.is_empty() => {
-            Err(anyhow!("the key does not match its schema: {reason}"))
-        }
-        _ => Ok(forms),
-    }
-}
-
-fn forms_of(framed: &[u8], kind: SchemaType) -> Vec<Form> {
-    let Some((_, payload)) = split_prefix(framed) else { return Vec::new() };
-    let prefix = &framed[..framed.len() - payload.len()];
-    let mut spellings = vec![payload.to_vec()];
-    if let (SchemaType::Json, Ok(text)) = (kind, std::str::from_utf8(payload)) {
-        let compact = compact_json(text);
-        spellings.extend([spaced(&compact), compact.into_bytes()]);
-    }
-    let both = spellings.into_iter().flat_map(|payload| {
-        let bare = if kind == SchemaType::Protobuf { after_indexes(&payload) } else { &payload };
-        [
-            Form { bytes: [prefix, &payload].concat().into(), needs_header: false },
-            Form { bytes: Bytes::copy_from_slice(bare), needs_header: true },
-        ]
-    });
-    both.filter(|form| !form.bytes.is_empty()).collect()
-}
-
-/// Compact JSON with a space after each separator, as Python writes it.
-fn spaced(json: &str) -> Vec<u8> {
-    let (mut out, mut in_string, mut is_escaped) = (Vec::new(), false, false);
-    for byte in json.bytes() {
-        in_string ^= byte == b'"' && !is_escaped;
-        is_escaped = byte == b'\\' && !is_escaped;
-        out.push(byte);
-        if !in_string && matches!(byte, b',' | b':') {
-            out.push(b' ');
-        }
-    }
-    out
-}
-
-/// A Protobuf payload without its message indexes: a zigzag count below 64, and as many varints.
-fn after_indexes(payload: &[u8]) -> &[u8] {
-    let count = usize::from(payload.first().map_or(0, |count| count / 2));
-    let mut ends = payload.iter().enumerate().filter(|(_, byte)| **byte < 0x80);
-    ends.nth(count).map_or(&[], |(last, _)| &payload[last + 1..])
-}
-
-#[cfg(test)]
-mod tests {
-    use super::{after_indexes, spaced};
-
-    #[test]
-    fn other_serializers_forms_of_a_key_are_derived() {
-        assert_eq!(spaced(r#"{"a:\"":1,"b":","}"#), br#"{"a:\"": 1, "b": ","}"#);
-        assert_eq!(after_indexes(&[0, 8, 1]), [8, 1]);
-        assert_eq!(after_indexes(&[4, 0x80, 1, 2, 8, 1]), [8, 1]);
-    }
+    key_forms::of_encodings(encodings).map_err(anyhow::Error::msg)
 }

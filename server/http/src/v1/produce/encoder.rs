@@ -11,7 +11,9 @@ use serde_json::value::RawValue;
 use crate::v1::context::Context;
 use crate::v1::conversions;
 use crate::v1::error::{ApiError, Kind};
-use jangbu_coordinator::schemas::{Code, Error, Form, Query, Request, Selector, Visibility};
+use jangbu_coordinator::schemas::{
+    Code, Error, Form, Listing, Query, Request, Selector, Visibility,
+};
 use jangbu_ingest::json::put_compact;
 
 /// How Avro values are spelled.
@@ -63,6 +65,23 @@ impl Encoder {
         let (visibility, form) = (Visibility::Live, Form::default());
         let query = Query::Version { subject, selector, visibility, form };
         Self::by_request(context, Request::Query(query)).await
+    }
+
+    /// The last `count` versions of `subject`, the newest first.
+    pub(crate) async fn by_versions(
+        context: &Context,
+        subject: &str,
+        count: usize,
+    ) -> Result<Vec<Self>, Error> {
+        let query = Query::Versions { subject: subject.to_owned(), listing: Listing::default() };
+        let listed = context.coordinators.schemas.call_as(&context.access, Request::Query(query));
+        let versions: Vec<i32> = serde_json::from_slice(&listed.await?)
+            .map_err(|error| Code::Store.error(format!("malformed response: {error}")))?;
+        let mut encoders = Vec::new();
+        for version in versions.into_iter().rev().take(count) {
+            encoders.push(Self::by_subject(context, subject.to_owned(), Some(version)).await?);
+        }
+        Ok(encoders)
     }
 
     pub(crate) fn kind(&self) -> SchemaType {

@@ -5,10 +5,13 @@
 //!
 //! Invariant: a chunk's range is not empty, adjoins the position, and has no visible record that the chunk lacks.
 
+use std::cmp::Reverse;
 use std::ops::Range;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use jangbu_engine::{Aborted, Entry, Gaps, KeyRecord, Offset};
+use jangbu_schemas::key_forms::Form;
 
 use super::cursor::Direction;
 use jangbu_broker::isolation::Isolation;
@@ -40,8 +43,8 @@ pub(super) enum Content {
 pub(super) struct Chunks {
     isolation: Isolation,
     direction: Direction,
-    /// Set if the key index is used.
-    key: Option<Bytes>,
+    /// Empty unless the key index is used.
+    keys: Arc<[Form]>,
     gaps: Gaps,
     bytes: usize,
     /// The offsets that the next read against the natural direction tries to cover.
@@ -53,12 +56,12 @@ impl Chunks {
     pub(super) fn new(
         isolation: Isolation,
         direction: Direction,
-        key: Option<Bytes>,
+        keys: Arc<[Form]>,
         expected: usize,
         gaps: Gaps,
     ) -> Self {
         let window = i64::try_from(expected).unwrap_or(i64::MAX).max(1);
-        Self { isolation, direction, key, gaps, bytes: BYTES_MIN, window }
+        Self { isolation, direction, keys, gaps, bytes: BYTES_MIN, window }
     }
 
     /// The next chunk of the non-empty range `left`, of about `bytes_max` at most. `None` if compaction kept overtaking the read.
@@ -75,13 +78,13 @@ impl Chunks {
         }
         let bytes_max = self.bytes.min(bytes_max);
         self.bytes = (self.bytes * 2).min(BYTES_MAX);
-        match (self.key.clone(), self.direction) {
-            (None, Direction::Forward) => self.log_forward(replica, left, bytes_max).await,
-            (None, Direction::Backward) => self.log_backward(replica, left, bytes_max).await,
-            (Some(key), Direction::Backward) => index_backward(replica, key, left).await.map(Some),
-            (Some(key), Direction::Forward) => {
-                self.index_forward(replica, key, left).await.map(Some)
+        match (self.keys.is_empty(), self.direction) {
+            (true, Direction::Forward) => self.log_forward(replica, left, bytes_max).await,
+            (true, Direction::Backward) => self.log_backward(replica, left, bytes_max).await,
+            (false, Direction::Backward) => {
+                index_backward(replica, &self.keys, left).await.map(Some)
             }
+            (false, Direction::Forward) => self.index_forward(replica, left).await.map(Some),
         }
     }
 
@@ -136,12 +139,11 @@ impl Chunks {
     async fn index_forward(
         &mut self,
         replica: &Partition,
-        key: Bytes,
         left: Range<i64>,
     ) -> Result<Chunk, Error> {
         let mut end = left.start.saturating_add(self.window).min(left.end);
         loop {
-            let chunk = index_backward(replica, key.clone(), left.start..end).await?;
+            let chunk = index_backward(replica, &self.keys, left.start..end).await?;
             if chunk.range.start == left.start {
                 self.window = (end - left.start).saturating_mul(2);
                 return Ok(chunk);
@@ -160,19 +162,32 @@ fn adjoining(gaps: &Gaps, direction: Direction, left: Range<i64>) -> Range<i64> 
     }
 }
 
-async fn index_backward(replica: &Partition, key: Bytes, left: Range<i64>) -> Result<Chunk, Error> {
-    let wanted = Wanted { below: Offset(left.end), count_max: INDEXED_MAX, bytes_max: BYTES_MAX };
-    let records = replica.history(key.clone(), wanted).await?;
-    let mut start = left.start;
-    if let Some(oldest) = records.last().map(|record| record.offset)
-        && oldest.0 > left.start
-    {
-        let older = replica.history(key, Wanted { below: oldest, count_max: 1, ..wanted }).await?;
-        if older.first().is_some_and(|record| record.offset.0 >= left.start) {
-            start = oldest.0.min(left.end - 1);
+/// The chunk begins where the read of some form has stopped short.
+async fn index_backward(
+    replica: &Partition,
+    keys: &[Form],
+    left: Range<i64>,
+) -> Result<Chunk, Error> {
+    let bytes_max = BYTES_MAX / keys.len().max(1);
+    let wanted = Wanted { below: Offset(left.end), count_max: INDEXED_MAX, bytes_max };
+    let (mut start, mut all) = (left.start, Vec::new());
+    for form in keys {
+        let key = Bytes::copy_from_slice(&form.bytes);
+        let records = replica.history(key.clone(), wanted).await?;
+        if let Some(oldest) = records.last().map(|record| record.offset)
+            && oldest.0 > start
+        {
+            let older =
+                replica.history(key, Wanted { below: oldest, count_max: 1, ..wanted }).await?;
+            if older.first().is_some_and(|record| record.offset.0 >= start) {
+                start = oldest.0.min(left.end - 1);
+            }
         }
+        all.extend(records);
     }
-    Ok(Chunk { range: start..left.end, content: Content::Indexed(records) })
+    all.sort_unstable_by_key(|record| Reverse(record.offset));
+    all.dedup_by_key(|record| record.offset);
+    Ok(Chunk { range: start..left.end, content: Content::Indexed(all) })
 }
 
 #[cfg(test)]

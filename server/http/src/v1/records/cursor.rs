@@ -74,6 +74,23 @@ impl Span {
     }
 }
 
+/// The timestamps that a tail or a search selects. They need not ascend within a partition, so no offsets can stand for them.
+#[derive(Clone, Copy, PartialEq, Eq, Message, Serialize, Deserialize)]
+pub(super) struct Times {
+    #[prost(int64, optional, tag = "6")]
+    pub(super) since_ms: Option<i64>,
+    /// Exclusive.
+    #[prost(int64, optional, tag = "7")]
+    pub(super) until_ms: Option<i64>,
+}
+
+impl Times {
+    pub(super) fn contains(self, timestamp: i64) -> bool {
+        self.since_ms.is_none_or(|since| since <= timestamp)
+            && self.until_ms.is_none_or(|until| timestamp < until)
+    }
+}
+
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Cursor {
     pub(super) topic_id: Uuid,
@@ -81,9 +98,10 @@ pub(super) struct Cursor {
     /// Whether partitions that are added later belong to it too.
     pub(super) is_whole_topic: bool,
     pub(super) spans: Vec<Span>,
+    pub(super) times: Times,
 }
 
-/// The topic id comes last, so that a truncated cursor does not decode.
+/// It follows the fields of [`Times`]. The topic id comes last, so that a truncated cursor does not decode.
 #[derive(Clone, PartialEq, Message)]
 struct Encoded {
     #[prost(bool, tag = "1")]
@@ -110,20 +128,20 @@ impl Cursor {
             until: self.spans.iter().filter_map(|span| span.until.map(i64::from)).collect(),
             topic_id: self.topic_id.as_bytes().to_vec(),
         };
-        URL_SAFE_NO_PAD.encode(encoded.encode_to_vec())
+        URL_SAFE_NO_PAD.encode([self.times.encode_to_vec(), encoded.encode_to_vec()].concat())
     }
 
     /// # Errors
     /// 400 unless [`Self::encode`] could have made `text`.
     pub(super) fn decode(text: &str) -> Result<Self, ApiError> {
-        let bytes = URL_SAFE_NO_PAD.decode(text.trim()).ok();
-        let encoded = bytes.and_then(|bytes| Encoded::decode(bytes.as_slice()).ok());
-        encoded.and_then(Self::checked).ok_or_else(|| {
+        let bytes = URL_SAFE_NO_PAD.decode(text.trim()).unwrap_or_default();
+        let parts = Encoded::decode(&bytes[..]).ok().zip(Times::decode(&bytes[..]).ok());
+        parts.and_then(|(encoded, times)| Self::checked(encoded, times)).ok_or_else(|| {
             ApiError::invalid("the cursor is malformed; pass it exactly as it was returned")
         })
     }
 
-    fn checked(encoded: Encoded) -> Option<Self> {
+    fn checked(encoded: Encoded, times: Times) -> Option<Self> {
         let Encoded { is_backward, partitions, from, until, topic_id } = encoded;
         let fits = |count: usize| count == 0 || count == from.len();
         let is_valid = !from.is_empty()
@@ -142,6 +160,7 @@ impl Cursor {
             direction: if is_backward { Direction::Backward } else { Direction::Forward },
             is_whole_topic: partitions.is_empty(),
             spans: spans.collect(),
+            times,
         })
     }
 
@@ -193,6 +212,7 @@ mod tests {
             direction: Direction::Forward,
             is_whole_topic,
             spans,
+            times: Times { since_ms: Some(0), until_ms: is_whole_topic.then_some(7) },
         }
     }
 

@@ -51,6 +51,8 @@ pub(super) struct Matcher {
     program: Arc<Program>,
     /// Each panic is logged, so one step has at most one.
     has_panicked: bool,
+    /// The program's paths that every record has lacked; `None` before the first record.
+    missing: Option<Vec<usize>>,
 }
 
 impl Filter {
@@ -87,7 +89,7 @@ impl Filter {
     }
 
     pub(super) fn matcher(&self) -> Matcher {
-        Matcher { program: Arc::clone(&self.0), has_panicked: false }
+        Matcher { program: Arc::clone(&self.0), has_panicked: false, missing: None }
     }
 }
 
@@ -102,18 +104,31 @@ impl Matcher {
         decoder: &Decoder,
     ) -> Result<bool, String> {
         if !self.has_panicked {
-            match contain(|| evaluate(&self.program, record, decoder)) {
+            match contain(|| evaluate(&self.program, record, decoder, &mut self.missing)) {
                 Ok(result) => return result,
                 Err(_) => self.has_panicked = true,
             }
         }
         Err("the CEL interpreter failed on this expression".to_owned())
     }
+
+    /// The fields that the expression names and that none of the records had; `None` before the first record.
+    pub(super) fn missing_fields(&self) -> Option<Vec<String>> {
+        let name = |index: &usize| syntax::field_name(&self.program.paths[*index]);
+        Some(self.missing.as_ref()?.iter().map(name).collect())
+    }
 }
 
-fn evaluate(program: &Program, record: &RawRecord<'_>, decoder: &Decoder) -> Result<bool, String> {
+fn evaluate(
+    program: &Program,
+    record: &RawRecord<'_>,
+    decoder: &Decoder,
+    missing: &mut Option<Vec<usize>>,
+) -> Result<bool, String> {
     let sources = Sources::new(&program.uses, record, decoder);
     let variables = sources.bind()?;
+    let missing = missing.get_or_insert_with(|| (0..program.paths.len()).collect());
+    missing.retain(|index| !variables.has(&program.paths[*index]));
     coerce::IS_TYPED.set(sources.is_typed());
     let root: &cel::Context<'_, '_> = &program.context;
     let mut scope = root.new_inner_scope();

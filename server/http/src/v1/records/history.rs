@@ -6,7 +6,7 @@ use serde_json::value::RawValue;
 use utoipa::{IntoParams, ToSchema};
 
 use super::cursor::{Cursor, Direction, Position};
-use super::params::{self, KeyParams, Selection, ViewParams};
+use super::params::{self, KeyParams, ViewParams};
 use super::payload::RecordView;
 use super::read::{Page, page, respond};
 use crate::v1::context::Context;
@@ -50,10 +50,10 @@ pub(super) async fn history(
     Query(view): Query<ViewParams>,
 ) -> Result<Response, ApiError> {
     let topic = params::readable(&context, &name).await?;
-    let key = key
-        .key(&context)
-        .await?
-        .ok_or_else(|| ApiError::invalid("key or key_base64 is required"))?;
+    let forms = key.forms(&context).await?;
+    if forms.is_empty() {
+        return Err(ApiError::invalid("key or key_base64 is required"));
+    }
     let limit = params::limit("limit", size.limit)?;
     let cursor =
         Cursor { direction: Direction::Backward, ..view.cursor(&topic, Position::Latest)? };
@@ -62,7 +62,7 @@ pub(super) async fn history(
             "topic {name} has no key index; search for the key, or set jangbu.key.index=true"
         )));
     }
-    let selection = Selection { key: Some(key), ..view.selection() };
+    let selection = view.selection().with_key(forms);
     let _permit = context.services.records.page_permit().await?;
     let Page { records, reached, warnings } =
         page(&context, &topic, &cursor, &selection, limit).await?;

@@ -1,6 +1,7 @@
 //! Reads the keys of a led partition, to count what compaction would remove.
 
 use std::ops::Range;
+use std::sync::Arc;
 
 use jangbu_engine::records;
 use jangbu_engine::{Aborted, Entry};
@@ -26,7 +27,7 @@ pub(in crate::v1) async fn read(
     }
     let gaps = context.broker.gaps_of(replica.id());
     let mut chunks =
-        Chunks::new(Isolation::ReadCommitted, Direction::Forward, None, usize::MAX, gaps);
+        Chunks::new(Isolation::ReadCommitted, Direction::Forward, Arc::default(), usize::MAX, gaps);
     let mut keys = Keys::default();
     while !left.is_empty() {
         let Chunk { range, content } =

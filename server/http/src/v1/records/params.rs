@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use utoipa::{IntoParams, ToSchema};
 
-use super::cursor::{Cursor, Direction, Position, Span};
+use super::cursor::{Cursor, Direction, Position, Span, Times};
 use super::payload::Rendering;
 use super::workers::Lane;
 use crate::v1::context::{Context, require};
@@ -20,10 +20,13 @@ use crate::v1::produce::encoder::{Encoder, Notation, refusal};
 use crate::v1::topics;
 use jangbu_base::security::acl::{Operation, Resource};
 use jangbu_controller::Topic;
+use jangbu_schemas::key_forms::{self, Form, VERSIONS_MAX};
 
 /// The most records of a page.
 pub(super) const LIMIT_MAX: usize = 1000;
 const LIMIT_DEFAULT: usize = 100;
+/// Of all forms of a key, which every call to a leader carries.
+const FORMS_BYTES_MAX: usize = 1 << 20;
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
@@ -44,9 +47,27 @@ pub(super) enum LogEnd {
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(super) struct Selection {
     pub(super) isolation: IsolationLevel,
+    /// The first form of the key, which never needs a header. A leader of release 0.5.0 looks only for this one.
     pub(super) key: Option<Vec<u8>>,
+    #[serde(default)]
+    pub(super) other_keys: Vec<Form>,
+    #[serde(default)]
+    pub(super) times: Times,
     pub(super) filter: Option<String>,
     pub(super) rendering: Rendering,
+}
+
+impl Selection {
+    pub(super) fn with_key(self, forms: Vec<Form>) -> Self {
+        let mut forms = forms.into_iter();
+        Self { key: forms.next().map(|form| form.bytes), other_keys: forms.collect(), ..self }
+    }
+
+    /// Empty if every key is selected.
+    pub(super) fn key_forms(&self) -> Arc<[Form]> {
+        let first = self.key.clone().map(Form::exact);
+        first.into_iter().chain(self.other_keys.iter().cloned()).collect()
+    }
 }
 
 #[derive(Debug, Deserialize, IntoParams)]
@@ -66,7 +87,8 @@ pub(super) struct StartParams {
     /// Starts at this offset in each partition.
     #[param(minimum = 0)]
     offset: Option<i64>,
-    /// Starts at the first record with this timestamp or a later one: Unix milliseconds, or RFC 3339.
+    /// Starts at the first record with this timestamp or a later one: Unix milliseconds, or RFC 3339. A tail or a search also
+    /// leaves out the earlier timestamps after it.
     timestamp: Option<String>,
     /// Starts at one end of each partition.
     #[param(inline)]
@@ -81,13 +103,13 @@ pub(super) struct StartParams {
 #[derive(Debug, Default, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub(super) struct KeyParams {
-    /// The exact key, as text.
+    /// The key, as text. A JSON object or array is also found in the spacings that serializers write.
     key: Option<String>,
     /// The exact key, in Base64.
     key_base64: Option<String>,
     /// Encodes `key` with the schema of this subject. The key is JSON then, but a string needs no quotes.
     key_schema: Option<String>,
-    /// The version of `key_schema`. The default is the latest.
+    /// The version of `key_schema`. By default, the last 100 are tried.
     #[param(minimum = 1)]
     key_schema_version: Option<i32>,
 }
@@ -117,14 +139,14 @@ pub(super) fn limit(name: &str, given: Option<usize>) -> Result<usize, ApiError>
 }
 
 /// Parses Unix milliseconds or RFC 3339.
-pub(super) fn time(name: &str, text: &str) -> Result<Position, ApiError> {
+pub(super) fn time(name: &str, text: &str) -> Result<i64, ApiError> {
     let text = text.trim();
     let date =
         |text: &str| Some(DateTime::parse_from_rfc3339(text).ok()?.timestamp_millis().max(0));
     // The plus of a UTC offset arrives as a space unless it is percent-encoded.
     let with_plus = || date(&text.rsplit_once(' ').map(|(time, zone)| format!("{time}+{zone}"))?);
     let time_ms = text.parse::<i64>().ok().or_else(|| date(text)).or_else(with_plus);
-    time_ms.filter(|time_ms| *time_ms >= 0).map(Position::Time).ok_or_else(|| {
+    time_ms.filter(|time_ms| *time_ms >= 0).ok_or_else(|| {
         ApiError::invalid(format!(
             "{name} must be Unix milliseconds or a time such as 2025-01-31T12:00:00Z, not '{text:.64}'"
         ))
@@ -150,7 +172,15 @@ impl ViewParams {
         let partitions = chosen.unwrap_or_else(|| (0..).take(topic.partitions.len()).collect());
         let span = |partition| Span { partition, from, until: None };
         let spans = partitions.into_iter().map(span).collect();
-        Ok(Cursor { topic_id: topic.id, direction: Direction::Forward, is_whole_topic, spans })
+        let since_ms = if let Position::Time(time_ms) = from { Some(time_ms) } else { None };
+        let times = Times { since_ms, until_ms: None };
+        Ok(Cursor {
+            topic_id: topic.id,
+            direction: Direction::Forward,
+            is_whole_topic,
+            spans,
+            times,
+        })
     }
 
     /// The cursor of `text`, reduced to the chosen partitions.
@@ -218,7 +248,7 @@ impl StartParams {
                 return Err(ApiError::invalid("offset must not be negative; use last or from"));
             }
             (Some(offset), ..) => Position::Offset(offset),
-            (_, Some(text), _) => time("timestamp", text)?,
+            (_, Some(text), _) => Position::Time(time("timestamp", text)?),
             (.., Some(LogEnd::Earliest)) => Position::Earliest,
             (.., Some(LogEnd::Latest)) => Position::Latest,
             (None, None, None) => default,
@@ -246,8 +276,8 @@ impl StartParams {
 }
 
 impl KeyParams {
-    /// The stored bytes of the key.
-    pub(super) async fn key(self, context: &Context) -> Result<Option<Vec<u8>>, ApiError> {
+    /// The bytes that the key may be stored as, the likeliest first; none if no key is given.
+    pub(super) async fn forms(self, context: &Context) -> Result<Vec<Form>, ApiError> {
         let (subject, version, key) = match self {
             Self { key_schema: None, key_schema_version: None, .. } => return self.plain(),
             Self { key_schema: Some(subject), key: Some(key), key_base64: None, .. } => {
@@ -255,29 +285,40 @@ impl KeyParams {
             }
             _ => return Err(ApiError::invalid("a key schema needs key_schema and key")),
         };
-        let encoder = Encoder::by_subject(context, subject, version).await;
-        let encoder = encoder.map_err(|error| refusal(error, Kind::InvalidRequest))?;
-        let work = move || {
-            let encode = |text: &str| {
-                let mut out = Vec::new();
-                encoder.encode(text, Notation::Plain { message: None }, &mut out).map(|()| out)
-            };
-            let quoted = || encode(&Value::from(key.as_str()).to_string());
-            encode(&key).or_else(|reason| quoted().or(Err(reason)))
+        let encoders = match version {
+            Some(_) => Encoder::by_subject(context, subject, version).await.map(|one| vec![one]),
+            None => Encoder::by_versions(context, &subject, VERSIONS_MAX).await,
         };
-        let invalid = |why| ApiError::invalid(format!("the key does not match its schema: {why}"));
-        context.services.records.run(Lane::Plain, work).await?.map(Some).map_err(invalid)
+        let encoders = encoders.map_err(|error| refusal(error, Kind::InvalidRequest))?;
+        let work = move || {
+            key_forms::of_encodings(encoders.iter().map(|encoder| {
+                let encode = |text: &str| {
+                    let mut out = Vec::new();
+                    encoder.encode(text, Notation::Plain { message: None }, &mut out).map(|()| out)
+                };
+                let quoted = || encode(&Value::from(key.as_str()).to_string());
+                (encoder.kind(), encode(&key).or_else(|reason| quoted().or(Err(reason))))
+            }))
+        };
+        let forms = context.services.records.run(Lane::Plain, work).await?;
+        let forms = forms.map_err(ApiError::invalid)?;
+        if forms.iter().map(|form| form.bytes.len()).sum::<usize>() > FORMS_BYTES_MAX {
+            let advice = "the key is too long to try every version; give key_schema_version";
+            return Err(ApiError::invalid(advice));
+        }
+        Ok(forms)
     }
 
-    fn plain(self) -> Result<Option<Vec<u8>>, ApiError> {
+    fn plain(self) -> Result<Vec<Form>, ApiError> {
         match (self.key, self.key_base64) {
             (Some(_), Some(_)) => Err(ApiError::invalid("give only one of key and key_base64")),
-            (key, None) => Ok(key.map(String::into_bytes)),
+            (key, None) => Ok(key.as_deref().map(key_forms::of_text).unwrap_or_default()),
             (None, Some(text)) => {
                 // Both alphabets are accepted, and a plus that has arrived as a space.
                 let text = text.trim_end_matches('=').replace([' ', '-'], "+").replace('_', "/");
                 let invalid = |_| ApiError::invalid("key_base64 is not valid Base64");
-                STANDARD_NO_PAD.decode(text).map(Some).map_err(invalid)
+                let bytes = STANDARD_NO_PAD.decode(text).map_err(invalid)?;
+                Ok(vec![Form::exact(bytes)])
             }
         }
     }
@@ -307,7 +348,7 @@ mod tests {
             "1970-01-02T09:00:00 09:00",
         ];
         for text in spellings {
-            assert_eq!(time("until", text), Ok(Position::Time(86_400_000)), "{text}");
+            assert_eq!(time("until", text), Ok(86_400_000), "{text}");
         }
         for text in ["", "-1", "yesterday", "1970-01-02T00:00:00", "1.5"] {
             assert!(time("until", text).is_err(), "{text}");
@@ -318,7 +359,7 @@ mod tests {
     fn a_base64_key_may_use_either_alphabet() {
         for text in ["+/8=", " /8=", "-_8"] {
             let params = KeyParams { key_base64: Some(text.to_owned()), ..KeyParams::default() };
-            assert_eq!(params.plain(), Ok(Some(vec![0xfb, 0xff])), "{text}");
+            assert_eq!(params.plain().unwrap()[0].bytes, [0xfb, 0xff], "{text}");
         }
     }
 }

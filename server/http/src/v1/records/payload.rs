@@ -6,7 +6,7 @@
 //!
 //! Not here: reading records, and filtering them (`filter.rs`).
 
-mod connect;
+pub(super) mod connect;
 mod content;
 mod decoder;
 #[cfg(test)]

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use utoipa::{IntoParams, ToSchema};
 
-use super::cursor::{Cursor, Direction, Position};
+use super::cursor::{Cursor, Direction, Position, Times};
 use super::leader::Mode;
 use super::merge::Merge;
 use super::params::{self, Selection, StartParams, ViewParams};
@@ -93,6 +93,7 @@ pub(super) async fn read(
         return Err(ApiError::invalid(format!("last cannot be combined with {others}")));
     };
     cursor.set_end(None);
+    cursor.times = Times::default();
     cursor.add_partitions(topic.partitions.len());
     let selection = Selection { isolation: start.isolation(), ..view.selection() };
     let _permit = context.services.records.page_permit().await?;

@@ -7,15 +7,15 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures_util::future::join_all;
 use jangbu_engine::{KeyIndex, Offset};
+use jangbu_schemas::key_forms::Form;
 use kafka_protocol::ResponseError;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use super::chunk::Chunks;
-use super::cursor::{Direction, Position, Span};
+use super::cursor::{Direction, Position, Span, Times};
 use super::filter::Filter;
 use super::params::{IsolationLevel, Selection};
 use super::payload::{Decoder, Rendering};
@@ -69,7 +69,8 @@ pub(super) struct Reader {
     pub(super) failures: Vec<(i32, String)>,
     topic: Arc<Topic>,
     direction: Direction,
-    key: Option<Bytes>,
+    keys: Arc<[Form]>,
+    times: Times,
     filter: Option<Filter>,
     rendering: Rendering,
     decoder: Decoder,
@@ -92,6 +93,7 @@ impl Reader {
             }
             found => found?,
         };
+        let keys = selection.key_forms();
         let filter = context.services.records.compile(selection.filter).await?;
         let isolation = match selection.isolation {
             IsolationLevel::ReadCommitted => Isolation::ReadCommitted,
@@ -105,7 +107,8 @@ impl Reader {
             failures: Vec::new(),
             topic,
             direction,
-            key: selection.key.map(Bytes::from),
+            keys,
+            times: selection.times,
             filter,
             rendering: selection.rendering,
         })
@@ -160,18 +163,18 @@ impl Reader {
             from.min(end)
         };
         // The index has only committed records.
-        let is_indexed = self.key.is_some()
+        let is_indexed = !self.keys.is_empty()
             && self.isolation == Isolation::ReadCommitted
             && replica.key_index() == KeyIndex::Ready;
-        if self.key.is_some() && self.direction == Direction::Backward && !is_indexed {
+        if !self.keys.is_empty() && self.direction == Direction::Backward && !is_indexed {
             return Err("the key index is still being built".to_owned());
         }
-        let key = self.key.clone().filter(|_| is_indexed);
+        let keys = if is_indexed { Arc::clone(&self.keys) } else { Arc::default() };
         let gaps = broker.gaps_of(replica.id());
         Ok(Opened {
             replica,
             reached: Reached { partition: span.partition, from, next, start, end },
-            chunks: Chunks::new(self.isolation, self.direction, key, expected, gaps),
+            chunks: Chunks::new(self.isolation, self.direction, keys, expected, gaps),
             is_indexed,
             has_failed: false,
             resolved: None,
@@ -243,7 +246,8 @@ impl Reader {
         let mut step = Step {
             partition,
             direction: self.direction,
-            key: self.key.clone(),
+            keys: Arc::clone(&self.keys),
+            times: self.times,
             matcher: self.filter.as_ref().map(Filter::matcher),
             filter_needs_schemas: self.filter.as_ref().is_some_and(Filter::needs_schemas),
             rendering: self.rendering,

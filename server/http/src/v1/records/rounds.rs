@@ -87,6 +87,7 @@ impl Rounds {
         cursor: Cursor,
         selection: Selection,
     ) -> Result<(Self, Gathered), ApiError> {
+        let selection = Selection { times: cursor.times, ..selection };
         let changes = context.broker.controller.changes();
         let located = relay::gather(&context, topic, &cursor, &selection, Mode::Locate).await?;
         let mut rounds = Self {
@@ -150,7 +151,9 @@ impl Rounds {
         let Call { leader, partitions, .. } = self.calls.remove(index);
         self.authorized_topic()?;
         match joined.map_err(|error| ApiError::internal(format!("a scan failed: {error}")))? {
-            Ok((round, records)) => {
+            Ok((round, mut records)) => {
+                // A leader of release 0.5.0 ignores the times.
+                records.retain(|record| self.cursor.times.contains(record.timestamp));
                 self.schedule(leader, &round);
                 self.resolve(&round);
                 self.send_warnings(events).await;

@@ -18,7 +18,7 @@ use super::leader::Budget;
 use super::params::{self, FilterParams, KeyParams, Selection, StartParams, ViewParams};
 use super::relay::unavailable;
 use super::rounds::Rounds;
-use super::step::Tally;
+use super::step::{Tally, keep_common};
 use crate::v1::context::Context;
 use crate::v1::error::ApiError;
 use crate::v1::extract::{Path, Query};
@@ -33,7 +33,8 @@ const OUTAGE_TIME: Duration = Duration::from_secs(10);
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub(super) struct SearchParams {
-    /// Ends each partition before its first record with this timestamp or a later one: Unix milliseconds, or RFC 3339.
+    /// Leaves out the records with this timestamp or a later one: Unix milliseconds, or RFC 3339. Timestamps need not ascend, so
+    /// the search still reads each partition to its end.
     until: Option<String>,
     /// Ends after this many matches.
     #[param(minimum = 1)]
@@ -59,6 +60,9 @@ pub(super) struct SearchProgress {
     errors: u64,
     #[schema(required)]
     first_error: Option<String>,
+    /// The fields that the filter names and that none of the records has, which may be misspelt. Null before the first record.
+    #[schema(required)]
+    missing_fields: Option<Vec<String>>,
     /// Resumes the search, together with the same `where` and `key`.
     cursor: String,
 }
@@ -146,12 +150,17 @@ pub(super) async fn search(
     let mut cursor = start.stream_cursor(&topic, &view, Position::Earliest, &headers)?;
     let until = limits.until.as_deref().map(|text| params::time("until", text)).transpose()?;
     if !cursor.has_end() {
-        cursor.set_end(until.or(Some(Position::Latest)));
+        cursor.set_end(Some(Position::Latest));
+        cursor.times.until_ms = until;
     }
-    let ((budget, time), key) = (limits.budgets()?, key.key(&context).await?);
+    if cursor.times.since_ms.zip(until).is_some_and(|(since, until)| until < since) {
+        return Err(ApiError::invalid("the time range ends before it begins"));
+    }
+    let ((budget, time), key) = (limits.budgets()?, key.forms(&context).await?);
     let permit = context.stream_permit()?;
     let filter = filter.checked(&context).await?;
-    let selection = Selection { isolation: start.isolation(), key, filter, ..view.selection() };
+    let selection =
+        Selection { isolation: start.isolation(), filter, ..view.selection() }.with_key(key);
     let deadline = Instant::now() + time;
     let (rounds, located) = Rounds::start(context.clone(), &topic, cursor, selection).await?;
     located.require_any()?;
@@ -211,6 +220,7 @@ impl Search {
         self.progress.scanned_bytes += tally.bytes;
         self.progress.errors += tally.errors;
         self.progress.first_error = self.progress.first_error.take().or(tally.first_error);
+        keep_common(&mut self.progress.missing_fields, tally.missing_fields);
         self.used_index |= tally.used_index;
         self.used_log |= tally.used_log;
     }

@@ -9,19 +9,21 @@ use std::borrow::Cow;
 use std::collections::VecDeque;
 use std::io;
 use std::ops::{ControlFlow, Range};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use jangbu_engine::batch::{HEADER_BYTES, Header};
 use jangbu_engine::records::{self, Record, codec};
 use jangbu_engine::{Aborted, Entry, KeyRecord};
+use jangbu_schemas::key_forms::Form;
 use serde::{Deserialize, Serialize};
 
 use super::chunk::{Chunk, Content};
-use super::cursor::Direction;
+use super::cursor::{Direction, Times};
 use super::filter::Matcher;
 use super::params::LIMIT_MAX;
-use super::payload::{Decoder, RawRecord, Rendering};
+use super::payload::{Decoder, RawRecord, Rendering, connect};
 
 /// How long a step keeps its thread.
 const SLICE: Duration = Duration::from_millis(50);
@@ -61,6 +63,23 @@ pub(super) struct Tally {
     pub(super) warnings: Vec<String>,
     pub(super) used_index: bool,
     pub(super) used_log: bool,
+    /// The filter's fields that every record has lacked; `None` before the first record.
+    #[serde(default = "none_missing")]
+    pub(super) missing_fields: Option<Vec<String>>,
+}
+
+/// A leader of release 0.5.0 does not say, so its records may have any field.
+fn none_missing() -> Option<Vec<String>> {
+    Some(Vec::new())
+}
+
+/// Combines what two sets of records lack.
+pub(super) fn keep_common(missing: &mut Option<Vec<String>>, other: Option<Vec<String>>) {
+    match (missing.as_mut(), other) {
+        (Some(missing), Some(other)) => missing.retain(|field| other.contains(field)),
+        (Some(_), None) => {}
+        (None, other) => *missing = other,
+    }
 }
 
 impl Tally {
@@ -91,7 +110,9 @@ type Flow = ControlFlow<(i64, Stop)>;
 pub(super) struct Step<S> {
     pub(super) partition: i32,
     pub(super) direction: Direction,
-    pub(super) key: Option<Bytes>,
+    /// Empty if every key is selected.
+    pub(super) keys: Arc<[Form]>,
+    pub(super) times: Times,
     pub(super) matcher: Option<Matcher>,
     pub(super) filter_needs_schemas: bool,
     pub(super) rendering: Rendering,
@@ -122,6 +143,8 @@ impl<S: Sink> Step<S> {
                 found.iter().try_for_each(|record| self.indexed(record, range))
             }
         };
+        let missing = self.matcher.as_ref().and_then(Matcher::missing_fields);
+        keep_common(&mut self.tally.missing_fields, missing);
         match flow {
             Flow::Break((position, stop)) => (position.clamp(range.start, range.end), Some(stop)),
             Flow::Continue(()) => (self.after(range), None),
@@ -198,7 +221,7 @@ impl<S: Sink> Step<S> {
 
     fn stored(&mut self, header: &Header, record: &Record<'_>) -> Flow {
         let (partition, offset) = (self.partition, offset_of(header, record));
-        if self.key.as_deref().is_none_or(|key| record.key == Some(key)) {
+        if self.keys.is_empty() || self.forms_of(record.key).next().is_some() {
             let count = records::zigzag_varint(record.headers, 5).map_or(0, |(count, _)| count);
             let headers = if count > HEADERS_MAX {
                 self.tally.warn(format!(
@@ -240,8 +263,23 @@ impl<S: Sink> Step<S> {
         self.pause_if_due(&(offset..offset + 1))
     }
 
+    /// The wanted forms that `key` has. A Kafka Connect envelope also has those of its payload, which is what the console shows.
+    fn forms_of<'a>(&'a self, key: Option<&'a [u8]>) -> impl Iterator<Item = &'a Form> {
+        let wants_json = self.keys.iter().any(|form| form.is_json);
+        let text = key.filter(|_| wants_json).and_then(|key| str::from_utf8(key).ok());
+        let payload = text.and_then(connect::payload).map(str::as_bytes);
+        self.keys
+            .iter()
+            .filter(move |form| key.into_iter().chain(payload).any(|it| form.matches(it)))
+    }
+
     fn visit(&mut self, record: &RawRecord<'_>) -> Flow {
         let RawRecord { partition, offset, timestamp, .. } = *record;
+        let has_headers = |form: &Form| form.accepts(record.headers.iter().map(|it| it.0));
+        let has_key = self.keys.is_empty() || self.forms_of(record.key).any(has_headers);
+        if !has_key || !self.times.contains(timestamp) {
+            return Flow::Continue(());
+        }
         if self.filter_needs_schemas {
             self.require_schemas(record)?;
         }

@@ -51,6 +51,7 @@ pub(super) async fn tail(
     let topic = params::readable(&context, &name).await?;
     let mut cursor = start.stream_cursor(&topic, &view, Position::Latest, &headers)?;
     cursor.set_end(None);
+    cursor.times.until_ms = None;
     let permit = context.stream_permit()?;
     let filter = filter.checked(&context).await?;
     let selection = Selection { isolation: start.isolation(), filter, ..view.selection() };

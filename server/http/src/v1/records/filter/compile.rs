@@ -37,6 +37,8 @@ pub(super) struct Program {
     /// The functions, without variables.
     pub(super) context: Context<'static, 'static>,
     pub(super) uses: Uses,
+    /// The fields that it names, each as its variable and the names below that.
+    pub(super) paths: Vec<Vec<String>>,
 }
 
 impl fmt::Debug for Program {
@@ -55,6 +57,7 @@ impl Program {
             context: Context::with_env(meter::environment()),
             patterns: Patterns::default(),
             uses: Uses::default(),
+            paths: Vec::new(),
             locals: Vec::new(),
             cost: 0,
         };
@@ -65,7 +68,12 @@ impl Program {
                     .to_owned(),
             );
         }
-        Ok(Self { expression, context: compiler.context, uses: compiler.uses })
+        Ok(Self {
+            expression,
+            context: compiler.context,
+            uses: compiler.uses,
+            paths: compiler.paths,
+        })
     }
 }
 
@@ -74,6 +82,7 @@ struct Compiler<'a> {
     context: Context<'static, 'static>,
     patterns: Patterns,
     uses: Uses,
+    paths: Vec<Vec<String>>,
     /// The variables of the enclosing macros.
     locals: Vec<String>,
     /// Of evaluating each visited node once.
@@ -135,14 +144,22 @@ impl Compiler<'_> {
     }
 
     fn identifier(&mut self, name: &str, path: &[String], is_read: bool) -> Result<(), String> {
-        let is_known = self.locals.iter().any(|local| local == name)
-            || self.uses.add(name, path.iter().rev(), is_read)
-            || TYPES.contains(&name);
-        if is_known {
-            Ok(())
-        } else {
-            Err(syntax::unknown(self.source, "variable", name, PUBLIC_NAMES))
+        if self.locals.iter().any(|local| local == name) {
+            return Ok(());
         }
+        if self.uses.add(name, path.iter().rev(), is_read) {
+            let whole: Vec<_> =
+                [name.to_owned()].into_iter().chain(path.iter().rev().cloned()).collect();
+            if !path.is_empty() && !self.paths.contains(&whole) {
+                self.paths.push(whole);
+            }
+            return Ok(());
+        }
+        // No type can be subtracted, so `value.order-type` means a field.
+        if TYPES.contains(&name) && !syntax::follows_hyphen(self.source, name) {
+            return Ok(());
+        }
+        Err(syntax::unknown(self.source, "variable", name, PUBLIC_NAMES))
     }
 
     /// Visits `node` and passes its value through the function `charge`.

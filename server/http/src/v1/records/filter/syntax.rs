@@ -94,7 +94,7 @@ pub(super) fn unknown(source: &str, kind: &str, name: &str, known: &[&str]) -> S
     let similarity = |each: &str| strsim::jaro_winkler(&each.to_lowercase(), &name.to_lowercase());
     let closest = known.iter().max_by(|a, b| similarity(a).total_cmp(&similarity(b)));
     let advice = match closest.filter(|closest| similarity(closest) > 0.85) {
-        _ if kind == "variable" && without_strings(source).contains(&format!("-{name}")) => {
+        _ if kind == "variable" && follows_hyphen(source, name) => {
             r#"write value["a-b"] for a field with a hyphen"#.to_owned()
         }
         Some(closest) => format!("did you mean '{closest}'?"),
@@ -108,10 +108,34 @@ pub(super) fn unknown(source: &str, kind: &str, name: &str, known: &[&str]) -> S
     format!("unknown {kind} '{name}'{}; {advice}", position(source, name, kind == "method"))
 }
 
+fn is_word(character: char) -> bool {
+    character.is_ascii_alphanumeric() || character == '_'
+}
+
+/// Whether the identifier `name` occurs right after a hyphen, other than in a call.
+pub(super) fn follows_hyphen(source: &str, name: &str) -> bool {
+    let code = without_strings(source);
+    let mut rests = code.split('-').skip(1).filter_map(|part| part.strip_prefix(name));
+    rests.any(|rest| !rest.starts_with(is_word) && !rest.trim_start().starts_with('('))
+}
+
+/// A variable and the fields below it, as an expression spells them.
+pub(super) fn field_name(path: &[String]) -> String {
+    let parts = path.iter().enumerate().map(|(depth, name)| match depth {
+        0 => name.clone(),
+        _ if name.starts_with(|first: char| !first.is_ascii_digit())
+            && name.chars().all(is_word) =>
+        {
+            format!(".{name}")
+        }
+        _ => format!("[{name:?}]"),
+    });
+    parts.collect()
+}
+
 /// Where `name` first occurs outside strings, after a dot or not. The parser keeps no positions for valid syntax.
 pub(super) fn position(source: &str, name: &str, is_member: bool) -> String {
     let code = without_strings(source);
-    let is_word = |each: char| each.is_ascii_alphanumeric() || each == '_';
     let before = code.match_indices(name).find_map(|(at, _)| {
         let (before, after) = (&code[..at], &code[at + name.len()..]);
         let is_whole = !before.ends_with(is_word) && !after.starts_with(is_word);

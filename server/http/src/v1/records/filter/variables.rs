@@ -114,6 +114,22 @@ impl VariableResolver for Variables<'_> {
     }
 }
 
+impl Variables<'_> {
+    /// Whether the record has the field, even as null. `path` begins with the name of its variable.
+    pub(super) fn has(&self, path: &[String]) -> bool {
+        let Some((name, fields)) = path.split_first() else { return false };
+        let index = NAMES.iter().position(|known| known == name);
+        let mut value = index.and_then(|index| self.0[index].as_deref());
+        for field in fields {
+            let is_it =
+                |key: &CelMapKey<'_>| matches!(key, CelMapKey::String(it) if it.inner() == field);
+            let map = value.and_then(|value| value.downcast_ref::<CelMap<'_>>());
+            value = map.and_then(|map| map.iter().find(|it| is_it(it.0))).map(|it| &**it.1);
+        }
+        value.is_some()
+    }
+}
+
 impl<'a> Sources<'a> {
     pub(super) fn new(uses: &'a Uses, record: &'a RawRecord<'a>, decoder: &'a Decoder) -> Self {
         let mut meter = decoder.meter();

@@ -20,7 +20,7 @@ struct Schema {
 }
 
 /// The payload's JSON text, if `json` is an envelope.
-pub(super) fn payload(json: &str) -> Option<&str> {
+pub(crate) fn payload(json: &str) -> Option<&str> {
     let envelope: Envelope<'_> = object(json)?;
     let schema = envelope.schema.get();
     (schema == "null" || object::<Schema>(schema).is_some()).then(|| envelope.payload.get())
