@@ -291,13 +291,12 @@ impl Node {
         let registry = Arc::new(jangbu_http::LinkRegistry(Arc::downgrade(&opened.status)));
         let links = Links::start(broker, &coordinators, registry, &tasks);
         opened.status.set_links(&links);
-        let services = Arc::new(Services::new(Arc::clone(&coordinators), backups, links));
+        let services =
+            Arc::new(Services::new(Arc::clone(&coordinators), Arc::clone(&backups), links));
         local::open_port(&services, opened);
         listener::spawn(Arc::clone(broker), services, kafka, tasks, opened.has_peers);
-        self.tasks.spawn(platform::task(topic_restore::run(
-            Arc::clone(broker),
-            Arc::clone(&coordinators.groups),
-        )));
+        self.tasks
+            .spawn(platform::task(topic_restore::run(backups, Arc::clone(&coordinators.groups))));
         let (doorbell, draining) = (broker.peers.doorbell().clone(), broker.draining.clone());
         self.tasks.spawn(platform::task(async move {
             draining.run_until_cancelled(doorbell.run()).await;

@@ -3,10 +3,10 @@
 //! Invariant: every poll is authorized like the request that started its job.
 
 mod jobs;
+mod verification;
 
 use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::TryFutureExt;
@@ -15,25 +15,21 @@ use tokio::time::timeout;
 
 use self::jobs::Job;
 pub(crate) use self::jobs::Jobs;
+pub(crate) use self::verification::Verifier;
+pub use self::verification::verify_all;
 use crate::Backups;
-use crate::topic_restore::{self, Started};
+use crate::topic_restore::{self, Inventory, Shown, Started};
 use jangbu_base::protocol::proto::admin::backup_request::Action;
-use jangbu_base::protocol::proto::admin::{BackupRequest, BackupResponse, Outcome, Verification};
-use jangbu_base::protocol::proto::backup::now::Verified;
-use jangbu_base::protocol::proto::backup::{Damage, Finished, Now};
-use jangbu_base::protocol::proto::metadata::Topic;
+use jangbu_base::protocol::proto::admin::{BackupRequest, BackupResponse, Outcome};
+use jangbu_base::protocol::proto::backup::{Finished, Now};
 use jangbu_base::security::acl::{Operation, Resource};
 use jangbu_boxed::boxed;
-use jangbu_broker::Broker;
 use jangbu_broker::access::Access;
 use jangbu_broker::backup::policy;
 use jangbu_broker::topics::{Refusal, creation, is_internal};
-use jangbu_remote::points::PointId;
 use jangbu_remote::proto::{ObjectId, Window};
-use jangbu_remote::{Error, PATIENCE, Store, findings, names, points, verify};
+use jangbu_remote::{Error, PATIENCE, Store, findings, names, points};
 
-/// Damaged objects that a response describes.
-const DAMAGED_MAX: usize = 1000;
 /// A round replaces a partition's losses up to the next one of another kind.
 const ACCEPT_ROUNDS_MAX: usize = 4;
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
@@ -80,29 +76,32 @@ impl Backups {
         &self,
         access: &Access,
         mut request: BackupRequest,
+        shown: Shown,
     ) -> Result<Started, Refusal> {
         request.set_action(Action::RestoreTopic);
         authorize(access, &request)?;
         self.store()?;
-        begin_restore(&self.broker, access, &request, &|_, _| {}).await
+        begin_restore(self, access, &request, shown, &|_, _| {}).await
     }
 
     /// The point that a restore to `to_ms` uses, or else the newest, and its topics that the caller may describe.
-    /// Internal topics are left out, because they cannot be restored alone.
+    /// `with_earlier` adds those that only earlier points have. Internal topics are left out, because they cannot be restored alone.
     #[boxed]
     pub async fn point_topics(
         &self,
         access: &Access,
         to_ms: Option<i64>,
-    ) -> Result<(PointId, Vec<Topic>), Refusal> {
+        with_earlier: bool,
+    ) -> Result<Inventory, Refusal> {
         access.check(Operation::Alter, Resource::Cluster).map_err(|code| Refusal::new(code, ""))?;
         let store = self.store()?;
         access.changed("list_restore_point_topics", "cluster", &store.url());
-        let (point, mut topics) = topic_restore::topics_at(&store, to_ms).await?;
-        topics.retain(|Topic { name, .. }| {
+        let mut inventory = topic_restore::inventory(&store, to_ms, with_earlier).await?;
+        inventory.topics.retain(|topic| {
+            let name = &topic.name;
             !is_internal(name) && access.allows(Operation::Describe, Resource::Topic(name))
         });
-        Ok((point, topics))
+        Ok(inventory)
     }
 
     fn store(&self) -> Result<Store, Refusal> {
@@ -135,7 +134,7 @@ impl Backups {
             }
             Action::Verify => {
                 audit("verify_backup");
-                Box::pin(self.verify(job)).await
+                Box::pin(self.verify_for(job)).await
             }
             Action::Configure => {
                 let change = job.request.change.clone().unwrap_or_default();
@@ -167,7 +166,7 @@ impl Backups {
                 audit("accept_backup_loss");
                 self.uploading(job, self.accept_loss()).await.map(outcome)
             }
-            Action::RestoreTopic => restore(&self.broker, access, job).await,
+            Action::RestoreTopic => restore(self, access, job).await,
             Action::Positions => {
                 topic_restore::positions(&self.broker, &self.store()?, access, &job.request).await
             }
@@ -209,24 +208,6 @@ impl Backups {
         }
         Err(format!("the backup still lacks {}; repeat the command", left.unwrap_or_default()))
     }
-
-    async fn verify(&self, job: &Job) -> Result<Outcome, Refusal> {
-        let store = self.store()?;
-        let report = verify_all(&store, |done, total| job.report(done, total)).await;
-        let report = report.map_err(store_failed)?;
-        self.report_damage(damage(&report.problems)).await;
-        let known = self.known_status().checks.unwrap_or_default();
-        if report.problems.len() as u64 + known.damaged_objects + known.unrestorable_points > 0 {
-            let damaged =
-                report.problems.iter().filter_map(|error| findings::object(&store, error, 0));
-            let verified =
-                Some(Verified { damaged: damaged.take(findings::OBJECTS_MAX).collect() });
-            if let Err(error) = self.ask_controller(Now { verified, ..Now::default() }).await {
-                jangbu_log::warn!(error, "failed to store the result of the verification");
-            }
-        }
-        Ok(Outcome { verification: Some(summary(&report)), ..Outcome::default() })
-    }
 }
 
 fn outcome(Finished { time_ms, manifest, gap, lacking, .. }: Finished) -> Outcome {
@@ -265,9 +246,10 @@ fn authorize(access: &Access, request: &BackupRequest) -> Result<Action, Refusal
 }
 
 async fn begin_restore(
-    broker: &Broker,
+    backups: &Backups,
     access: &Access,
     asked: &BackupRequest,
+    shown: Shown,
     progress: &(dyn Fn(u64, u64) + Sync),
 ) -> Result<Started, Refusal> {
     let BackupRequest { topic, new_name, .. } = asked;
@@ -278,35 +260,22 @@ async fn begin_restore(
         pause_retention_ms: asked.pause_retention_ms,
         allows_gaps: asked.allows_gaps,
         skips_positions: asked.skips_positions,
+        shown,
     };
-    let started = topic_restore::start(broker, access, request, progress).await?;
+    let started = topic_restore::start(backups, access, request, progress).await?;
     let detail = format!("source={topic} time_ms={}", started.time_ms);
     access.changed("restore_topic", new_name, &detail);
     Ok(started)
 }
 
-async fn restore(broker: &Broker, access: &Access, job: &Job) -> Result<Outcome, Refusal> {
+async fn restore(backups: &Backups, access: &Access, job: &Job) -> Result<Outcome, Refusal> {
     let report = |done, total| job.report(done, total);
-    let started = begin_restore(broker, access, &job.request, &report).await?;
-    topic_restore::wait(broker, started.id, report).await?;
+    let started = begin_restore(backups, access, &job.request, Shown::default(), &report).await?;
+    topic_restore::wait(&backups.broker, started.id, report).await?;
     let partitions = u32::try_from(started.partitions).unwrap_or(u32::MAX);
     let (times_ms, ids) = (vec![started.time_ms], vec![started.point_id]);
     let (gaps, has_positions) = (started.gaps.join("\n"), started.has_positions);
     Ok(Outcome { times_ms, ids, partitions, gaps, has_positions, ..Outcome::default() })
-}
-
-/// Verifies every restore point of one cluster. `progress` gets the checked and the total bytes.
-pub async fn verify_all(
-    store: &Store,
-    mut progress: impl FnMut(u64, u64),
-) -> Result<verify::Report, Error> {
-    let (points, bytes) = (points::list(store).await?, verify::Progress::default());
-    let sample = || match bytes.done.load(Ordering::Relaxed) {
-        // The total is still being added up.
-        0 => progress(0, 0),
-        done => progress(done, bytes.total.load(Ordering::Relaxed)),
-    };
-    sampling(verify::verify(store, &points, &bytes), sample).await
 }
 
 async fn sampling<T>(work: impl Future<Output = T>, mut sample: impl FnMut()) -> T {
@@ -317,20 +286,6 @@ async fn sampling<T>(work: impl Future<Output = T>, mut sample: impl FnMut()) ->
             Err(_) => sample(),
         }
     }
-}
-
-fn summary(report: &verify::Report) -> Verification {
-    Verification {
-        points: report.points,
-        objects: report.objects,
-        bytes: report.bytes,
-        damaged_count: report.problems.len() as u64,
-        damaged: report.problems.iter().take(DAMAGED_MAX).map(Error::to_string).collect(),
-    }
-}
-
-fn damage(problems: &[Error]) -> Damage {
-    Damage { objects: problems.iter().filter_map(data_object).collect(), gives_up: false }
 }
 
 pub(crate) fn data_object(problem: &Error) -> Option<ObjectId> {

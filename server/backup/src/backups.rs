@@ -17,7 +17,7 @@ use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::admin::Jobs;
+use crate::admin::{Jobs, Verifier};
 use crate::rounds::member::Member;
 use crate::rounds::origin::{self, Directory};
 use crate::rounds::{Failure, STEP_TIMEOUT, fence, leader};
@@ -32,6 +32,7 @@ pub struct Backups {
     pub(crate) transactions: Arc<transactions::Coordinator>,
     pub(crate) uploader: Option<Arc<Uploader>>,
     pub(crate) jobs: Jobs,
+    pub(crate) verifier: Verifier,
     pub(crate) member: Mutex<Member>,
     pub(crate) status: Mutex<Status>,
     pub(crate) requests: mpsc::Sender<leader::Request>,
@@ -56,6 +57,7 @@ impl Backups {
             transactions: Arc::clone(&coordinators.transactions),
             uploader: store.clone().map(|store| Arc::new(Uploader::new(Arc::clone(broker), store))),
             jobs: Jobs::default(),
+            verifier: Verifier::load(broker),
             member: Mutex::default(),
             status: Mutex::new(store.as_ref().map(|_| status::load(broker)).unwrap_or_default()),
             requests,

@@ -42,6 +42,10 @@ impl Backups {
                     }
                     DONE
                 }
+                Kind::CancelVerification(_) => {
+                    self.verifier.cancel();
+                    DONE
+                }
                 Kind::Begin(begin) => Reply::Begun(self.begin(round, &begin).await),
                 Kind::Pause(pause) => Reply::Positions(self.pause(round, pause).await?),
                 Kind::Read(read) => {

@@ -94,6 +94,7 @@ impl Backups {
             flags: backup::policy::flags(&self.broker),
             witnessed: seen.max(self.written.load(Ordering::Relaxed)),
             origin: self.origin().into(),
+            verification: self.verifier.last(),
         }
     }
 

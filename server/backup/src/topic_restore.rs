@@ -3,9 +3,10 @@
 //! The metadata holds the restore (`server/controller/src/restores.rs`), so it outlives its
 //! caller, restarts and leader changes.
 //!
-//! Not here: choosing the point (`topic_restore/source.rs`), each broker's work (`topic_restore/worker.rs`),
+//! Not here: choosing the point (`topic_restore/source.rs`), listing topics (`topic_restore/inventory.rs`), each broker's work (`topic_restore/worker.rs`),
 //! the groups' positions (`topic_restore/positions.rs`).
 
+mod inventory;
 mod positions;
 mod source;
 mod worker;
@@ -13,9 +14,11 @@ mod worker;
 use kafka_protocol::ResponseError;
 use uuid::Uuid;
 
+pub(crate) use self::inventory::inventory;
+pub use self::inventory::{Inventory, Restorable};
 pub(crate) use self::positions::positions;
-pub(crate) use self::source::topics_at;
 pub use self::worker::run;
+use crate::Backups;
 use crate::seed::gaps::{self, Gaps};
 use jangbu_base::protocol::proto::metadata as proto;
 use jangbu_base::protocol::version;
@@ -49,6 +52,28 @@ pub struct Request {
     pub allows_gaps: bool,
     /// Leaves the groups without their positions, as under a new name.
     pub skips_positions: bool,
+    pub shown: Shown,
+}
+
+/// What the caller expects the request to select. A point can expire, and a name can pass to another topic.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Shown {
+    pub point_id: Option<u64>,
+    pub topic_id: Option<Uuid>,
+}
+
+impl Shown {
+    fn check(self, point: PointId, topic: &proto::Topic) -> Result<(), Refusal> {
+        let (time, name) = (point.time(), &topic.name);
+        let what = if self.point_id.is_some_and(|id| id != point.manifest) {
+            format!("the request now selects another restore point, that of {time}")
+        } else if self.topic_id.is_some_and(|id| topic.id != id.as_bytes()) {
+            format!("in the restore point of {time}, '{name}' is another topic of that name")
+        } else {
+            return Ok(());
+        };
+        Err(Refusal::new(ResponseError::InvalidUpdateVersion, what + "; choose the topic again"))
+    }
 }
 
 #[derive(Clone, Debug)]
@@ -82,12 +107,12 @@ impl Started {
 /// Begins a restore, or finds the pending one that the same request began. `progress` gets the bytes of the search for gaps.
 #[boxed]
 pub async fn start(
-    broker: &Broker,
+    backups: &Backups,
     access: &Access,
     request: Request,
     progress: &(dyn Fn(u64, u64) + Sync),
 ) -> Result<Started, Refusal> {
-    let name = request.new_name.as_ref().unwrap_or(&request.name);
+    let (broker, name) = (&*backups.broker, request.new_name.as_ref().unwrap_or(&request.name));
     let store = &broker.store.as_ref().map(|store| store.patient(PATIENCE)).ok_or_else(|| {
         Refusal::new(ResponseError::InvalidConfig, "the broker has no object store")
     })?;
@@ -101,6 +126,7 @@ pub async fn start(
         check_name(broker, name)?;
     }
     let found = source::find(store, &request.name, request.to_ms).await?;
+    found.last().map_or(Ok(()), |one| request.shown.check(one.last, &one.topic))?;
     let is_its_source = |pending: &TopicRestore, one: &source::Incarnation| {
         pending.source_id == one.topic.id
             && (request.to_ms.is_none() || pending.manifest == one.last.manifest)
@@ -113,7 +139,7 @@ pub async fn start(
     check_name(broker, name)?;
     let source::Incarnation { last: point, topic: source, .. } = source::only(found)?;
     let (ends, metadata) = read_point(store, &request, (point, &source)).await?;
-    let gaps = find_gaps(store, &request, (point, &source), progress).await?;
+    let gaps = find_gaps(backups, store, &request, (point, &source), progress).await?;
     let id = Uuid::new_v4();
     let (started_ms, is_current) =
         (now_ms(), broker.controller.image().metadata_version >= version::CURRENT);
@@ -210,6 +236,7 @@ async fn read_point(
 }
 
 async fn find_gaps(
+    backups: &Backups,
     store: &Store,
     request: &Request,
     (point, source): (PointId, &proto::Topic),
@@ -225,6 +252,9 @@ async fn find_gaps(
         false => Gaps::look_for(store, chains).await,
     };
     let Gaps { ranges, error } = found.map_err(store_failed)?;
+    if let Some(error) = &error {
+        backups.report_unreadable(store, error).await;
+    }
     let ranges: Vec<_> = ranges.into_values().flatten().collect();
     let described = gaps::summary(ranges.iter().map(|gap| gaps::describe(&request.name, gap)));
     match error.zip(described) {

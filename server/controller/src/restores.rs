@@ -39,16 +39,16 @@ impl Restores {
     }
 
     /// The recent restores that failed, and why.
-    pub fn failures(&self) -> impl Iterator<Item = (Uuid, &str)> {
+    pub fn failures(&self) -> impl DoubleEndedIterator<Item = (&proto::RestoreTopic, &str)> {
         self.failed.iter().filter_map(|failed| match &failed.step {
-            Some(Step::Failure(reason)) => Some((Uuid::from_slice(&failed.id).ok()?, &**reason)),
+            Some(Step::Failure(reason)) => Some((failed, &**reason)),
             _ => None,
         })
     }
 
     /// Why a recent restore failed.
     pub fn failure(&self, id: Uuid) -> Option<&str> {
-        self.failures().find(|failure| failure.0 == id).map(|(_, reason)| reason)
+        self.failures().find(|(failed, _)| failed.id == id.as_bytes()).map(|(_, reason)| reason)
     }
 
     /// Whether a restore holds this name, or one that collides with it.
@@ -125,12 +125,19 @@ impl Controller {
     /// [`Error::Consensus`].
     #[boxed]
     pub async fn restore_topic(&self, id: Uuid, step: Step) -> Result<(), Error> {
-        let command = proto::RestoreTopic { id: id.as_bytes().to_vec(), step: Some(step) };
+        let command = proto::RestoreTopic {
+            id: id.as_bytes().to_vec(),
+            step: Some(step),
+            ..Default::default()
+        };
         self.submit(Command::RestoreTopic(command)).await.map(drop)
     }
 }
 
-pub(super) fn apply(data: &mut Data, command: proto::RestoreTopic) -> Result<(), outcome::Error> {
+pub(super) fn apply(
+    data: &mut Data,
+    mut command: proto::RestoreTopic,
+) -> Result<(), outcome::Error> {
     let id = Uuid::from_slice(&command.id).map_err(|_| outcome::Error::Stale)?;
     let step = command.step.clone().filter(|_| data.metadata_version >= version::OBJECT_STORE);
     let pending = data.restores.pending.values_mut().find(|restore| id_of(restore) == id);
@@ -150,7 +157,11 @@ pub(super) fn apply(data: &mut Data, command: proto::RestoreTopic) -> Result<(),
             restore.unpositioned.retain(|shard| !done.shards.contains(shard));
             finish(data, id);
         }
-        (Step::Failure(_), Some(_)) => {
+        (Step::Failure(_), Some(restore)) => {
+            if data.metadata_version >= version::CURRENT {
+                command.name = restore.topic.iter().map(|topic| topic.name.as_str()).collect();
+                (command.time_ms, command.started_ms) = (Some(restore.time_ms), restore.started_ms);
+            }
             data.layout += 1;
             // The brokers then find logs that no topic places, and delete them.
             data.replica_changes.invalidate();
@@ -202,7 +213,10 @@ mod tests {
 
     fn step(data: &mut Data, id: u8, step: Step) -> Result<(), outcome::Error> {
         data.metadata_version = data.metadata_version.max(version::OBJECT_STORE);
-        apply(data, proto::RestoreTopic { id: vec![id; 16], step: Some(step) })
+        apply(
+            data,
+            proto::RestoreTopic { id: vec![id; 16], step: Some(step), ..Default::default() },
+        )
     }
 
     fn reserve(data: &mut Data, id: u8, name: &str) -> Result<(), outcome::Error> {

@@ -4,6 +4,7 @@
 
 mod create;
 mod cuts;
+mod identity;
 mod promote;
 mod reverse;
 mod review;
@@ -27,6 +28,7 @@ use kafka_protocol::ResponseError;
 use prost::Message;
 use tokio::time::timeout;
 
+pub use self::identity::LinkId;
 use crate::Links;
 use crate::follow::Part;
 use crate::runner::Runner;
@@ -88,6 +90,20 @@ impl Links {
     /// An authorization error, RESOURCE_NOT_FOUND, POLICY_VIOLATION with the reason, or REQUEST_TIMED_OUT.
     #[boxed]
     pub async fn manage(&self, access: &Access, request: Request) -> Result<Response, Refusal> {
+        self.manage_shown(access, request, None).await
+    }
+
+    /// The same for a caller that has seen the link with this [`LinkId::identity`].
+    ///
+    /// # Errors
+    /// Also INVALID_UPDATE_VERSION if it has another one now.
+    #[boxed]
+    pub async fn manage_shown(
+        &self,
+        access: &Access,
+        request: Request,
+        shown: Option<String>,
+    ) -> Result<Response, Refusal> {
         let unknown = |_| Refusal::new(ResponseError::InvalidRequest, "unknown action");
         let action = Action::try_from(request.action).map_err(unknown)?;
         let (operation, resource) = match action {
@@ -104,7 +120,7 @@ impl Links {
         check_waivers(&request.waivers).map_err(refuse)?;
         topics::catch_up(&self.node.broker).await;
         let stopping = || Err(not_yet("the broker is stopping"));
-        let running = self.run(access, action, &request);
+        let running = self.run(access, action, &request, shown.as_deref());
         self.node.broker.draining.run_until_cancelled(running).await.unwrap_or_else(stopping)
     }
 
@@ -113,6 +129,7 @@ impl Links {
         access: &Access,
         action: Action,
         request: &Request,
+        shown: Option<&str>,
     ) -> Result<Response, Refusal> {
         let name = &request.name;
         let audit = |action| {
@@ -132,6 +149,7 @@ impl Links {
             (Action::Describe, Err(missing)) => return self.describe_reversed(name, missing),
             (_, found) => found?,
         };
+        runner.check_identity(shown)?;
         let mut response = Response::default();
         match action {
             Action::Pause | Action::Resume if runner.is_ended() => {
@@ -153,7 +171,8 @@ impl Links {
                 return Ok(response);
             }
             Action::Promote | Action::CheckPromote => {
-                response = Box::pin(runner.promote(request, || audit("promote_link"))).await?;
+                response =
+                    Box::pin(runner.promote(request, shown, || audit("promote_link"))).await?;
             }
             Action::FailOver | Action::CheckFailOver => {
                 response = Box::pin(runner.fail_over(request, || audit("fail_over_link"))).await?;

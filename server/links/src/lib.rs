@@ -40,6 +40,7 @@ use tokio::time::Instant;
 use tokio_util::sync::DropGuard;
 use tokio_util::task::TaskTracker;
 
+pub use admin::LinkId;
 pub use admin::decode_request;
 pub use jangbu_client_core::in_process;
 use runner::Runner;

@@ -2,6 +2,8 @@
 
 #[path = "http_api/admin.rs"]
 mod admin;
+#[path = "http_api/backups.rs"]
+mod backups;
 #[path = "http_api/client.rs"]
 pub(crate) mod client;
 #[path = "http_api/conditions.rs"]
@@ -10,6 +12,8 @@ mod conditions;
 mod filter;
 #[path = "http_api/groups.rs"]
 mod groups;
+#[path = "http_api/links.rs"]
+mod links;
 #[path = "http_api/losses.rs"]
 mod losses;
 #[path = "http_api/memberships.rs"]
@@ -20,6 +24,8 @@ mod port;
 mod produce;
 #[path = "http_api/read.rs"]
 mod read;
+#[path = "http_api/search.rs"]
+mod search;
 #[path = "http_api/security.rs"]
 mod security;
 #[path = "http_api/sessions.rs"]

@@ -316,5 +316,6 @@ fn join(first: Now, second: Now) -> Now {
         accepts_loss: first.accepts_loss || second.accepts_loss,
         skips_delay: first.skips_delay || second.skips_delay,
         verified: second.verified.or(first.verified),
+        unreadable: [first.unreadable, second.unreadable].concat(),
     }
 }

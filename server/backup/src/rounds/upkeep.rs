@@ -115,6 +115,11 @@ impl Upkeep {
             self.losses.replace(verified.damaged, catalog.sequence());
             self.restart_pass();
         }
+        if !orders.unreadable.is_empty() {
+            let known = self.losses.findings.damaged.clone();
+            self.losses.replace([known, orders.unreadable].concat(), catalog.sequence());
+            self.restart_pass();
+        }
         if orders.skips_delay {
             self.expiry.announced = None;
             self.advance(backups);

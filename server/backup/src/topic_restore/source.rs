@@ -13,7 +13,7 @@ use jangbu_remote::points::{self, PointId};
 use jangbu_remote::proto::Point;
 use jangbu_remote::{Error, Store};
 
-const PARALLEL_READS: usize = 16;
+pub(super) const PARALLEL_READS: usize = 16;
 /// The incarnations that a refusal lists, besides the oldest.
 const LISTED_MAX: usize = 20;
 
@@ -98,18 +98,8 @@ pub(super) fn only(mut found: Vec<Incarnation>) -> Result<Incarnation, Refusal> 
     }
 }
 
-/// The point in force at `to_ms`, or else the newest, and all its topics.
-pub(crate) async fn topics_at(
-    store: &Store,
-    to_ms: Option<i64>,
-) -> Result<(PointId, Vec<Topic>), Refusal> {
-    let (id, _) = in_force(&points::list(store).await.map_err(store_failed)?, to_ms)?;
-    let point = points::load(store, id).await.map_err(store_failed)?;
-    Ok((id, metadata(store, &point).map_err(store_failed)?.topics))
-}
-
 /// The point in force at `to_ms`, and the range of all points in words.
-fn in_force(all: &[PointId], to_ms: Option<i64>) -> Result<(PointId, String), Refusal> {
+pub(super) fn in_force(all: &[PointId], to_ms: Option<i64>) -> Result<(PointId, String), Refusal> {
     let (Some(&first), Some(&last)) = (all.first(), all.last()) else {
         return absent("there is no restore point yet".to_owned());
     };
@@ -124,7 +114,7 @@ fn absent<T>(text: String) -> Result<T, Refusal> {
     Err(Refusal::new(ResponseError::UnknownTopicOrPartition, text))
 }
 
-fn metadata(store: &Store, point: &Point) -> Result<State, Error> {
+pub(super) fn metadata(store: &Store, point: &Point) -> Result<State, Error> {
     State::decode(&point.metadata[..]).map_err(|why| store.damaged(&PointId::of(point).name(), why))
 }
 

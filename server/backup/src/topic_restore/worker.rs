@@ -19,6 +19,7 @@ use tokio::time::sleep;
 use uuid::Uuid;
 
 use super::positions::for_restore;
+use crate::Backups;
 use crate::seed::{self, Replica, Seeder, Tier, gaps};
 use jangbu_base::resources::disk::Priority;
 use jangbu_broker::Broker;
@@ -44,7 +45,8 @@ const ATTEMPTS_MAX: u32 = 200;
 
 /// Runs until the broker drains.
 #[boxed]
-pub async fn run(broker: Arc<Broker>, groups: Arc<Coordinator>) {
+pub async fn run(backups: Arc<Backups>, groups: Arc<Coordinator>) {
+    let broker = Arc::clone(&backups.broker);
     let (mut changes, turns) = (broker.controller.changes(), Arc::new(Semaphore::new(SEEDING_MAX)));
     let (mut tasks, mut running) = (JoinSet::new(), BTreeMap::<Uuid, AbortHandle>::new());
     loop {
@@ -55,7 +57,13 @@ pub async fn run(broker: Arc<Broker>, groups: Arc<Coordinator>) {
         while tasks.try_join_next().is_some() {}
         for id in pending {
             let (broker, groups) = (Arc::clone(&broker), Arc::clone(&groups));
-            let worker = Worker { broker, groups, id, turns: Arc::clone(&turns) };
+            let worker = Worker {
+                broker,
+                backups: Arc::clone(&backups),
+                groups,
+                id,
+                turns: Arc::clone(&turns),
+            };
             running.entry(id).or_insert_with(|| tasks.spawn(platform::task(worker.run())));
         }
         if !matches!(broker.draining.run_until_cancelled(changes.changed()).await, Some(Ok(()))) {
@@ -67,6 +75,8 @@ pub async fn run(broker: Arc<Broker>, groups: Arc<Coordinator>) {
 enum Stop {
     Retry(String),
     Fail(String),
+    /// A failure because of this object, which the backup's findings must have too.
+    Damage(jangbu_remote::Error, String),
 }
 
 impl From<jangbu_remote::Error> for Stop {
@@ -75,6 +85,7 @@ impl From<jangbu_remote::Error> for Stop {
             jangbu_remote::Error::Unavailable { .. } | jangbu_remote::Error::Withheld { .. } => {
                 Self::Retry(error.to_string())
             }
+            _ if error.is_damage() => Self::Damage(error.clone(), error.to_string()),
             _ => Self::Fail(error.to_string()),
         }
     }
@@ -103,6 +114,7 @@ impl From<jangbu_engine::Error> for Stop {
 
 struct Worker {
     broker: Arc<Broker>,
+    backups: Arc<Backups>,
     groups: Arc<Coordinator>,
     id: Uuid,
     turns: Arc<Semaphore>,
@@ -113,7 +125,12 @@ impl Worker {
     async fn run(self) {
         let mut attempts = 0_u64;
         loop {
-            match self.advance().await {
+            let advanced = self.advance().await;
+            // First, because the failure aborts this task.
+            if let (Err(Stop::Damage(error, _)), Some(store)) = (&advanced, &self.broker.store) {
+                self.backups.report_unreadable(store, error).await;
+            }
+            match advanced {
                 Ok(()) => {}
                 Err(_) if self.broker.is_stopping() => {}
                 Err(Stop::Retry(error)) => {
@@ -122,7 +139,7 @@ impl Worker {
                         jangbu_log::warn!(%error, topic = %self.id, "topic restore is delayed; retrying");
                     }
                 }
-                Err(Stop::Fail(error)) => {
+                Err(Stop::Fail(error) | Stop::Damage(_, error)) => {
                     let reason = format!("{error} (reported by broker {})", self.broker.id());
                     jangbu_log::error!(%error, topic = %self.id, "topic restore failed");
                     while self.submit(Step::Failure(reason.clone())).await.is_err() {
@@ -187,9 +204,12 @@ impl Worker {
         let (store, readers) = (self.store()?, self.groups.known_readers(&topic.name, source));
         let found = match for_restore(&store, &restore, (&shards, count), readers).await {
             Err(error) if error.is_damage() => {
-                return Err(Stop::Fail(format!(
-                    "cannot read the groups' positions: {error}; restore without them (--no-positions), and reset the groups"
-                )));
+                return Err(Stop::Damage(
+                    error.clone(),
+                    format!(
+                        "cannot read the groups' positions: {error}; restore without them (--no-positions), and reset the groups"
+                    ),
+                ));
             }
             found => found?,
         };
@@ -246,7 +266,7 @@ impl Worker {
         match seeded {
             Err(seed::Error::Store(error)) if error.is_damage() => {
                 let lost = seed::locate(&replicas, &seeder.source, &error).await;
-                return Err(Stop::Fail(gaps::advice(&error, lost)));
+                return Err(Stop::Damage(error.clone(), gaps::advice(&error, lost)));
             }
             seeded => seeded?,
         }

@@ -28,10 +28,14 @@ impl Lag {
         })
     }
 
-    /// Of the topics that are neither failed nor promoted.
+    /// Of the topics that are neither failed nor promoted. Once the link has ended, also what failovers have left on the source.
     pub fn of_link(link: &Status) -> Self {
-        let follows = |it: &&TopicStatus| !matches!(it.state(), State::Failed | State::Promoted);
-        Self::of(link.topics.iter().filter(follows).flat_map(|topic| &topic.partitions))
+        let counts = |it: &&TopicStatus| match it.state() {
+            State::Failed => false,
+            State::Promoted => link.is_ended && it.is_failover,
+            _ => true,
+        };
+        Self::of(link.topics.iter().filter(counts).flat_map(|topic| &topic.partitions))
     }
 }
 
@@ -46,19 +50,27 @@ pub fn is_decided(state: State) -> bool {
     matches!(state, State::Promoting | State::Promoted)
 }
 
-/// `mirroring`, `paused`, `promoting` or `promoted`.
+fn is_disconnected(link: &Status) -> bool {
+    link.findings.iter().any(|it| it.cause() == Cause::UnreachableSource)
+}
+
+/// `mirroring`, `disconnected`, `paused`, `promoting` or `promoted`.
 pub fn link_state(link: &Status) -> &'static str {
     match (link.is_ended, link.is_paused) {
         (true, _) if link.topics.iter().all(|it| it.state() == State::Promoted) => "promoted",
         (true, _) => "promoting",
         (false, true) => "paused",
+        (false, false) if is_disconnected(link) => "disconnected",
         (false, false) => "mirroring",
     }
 }
 
 /// As [`link_state`], or `adopting` or `failed`.
 pub fn topic_state(link: &Status, topic: &TopicStatus) -> &'static str {
-    mirror_state(topic.state(), link.is_paused)
+    match topic.state() {
+        State::Mirroring if !link.is_paused && is_disconnected(link) => "disconnected",
+        state => mirror_state(state, link.is_paused),
+    }
 }
 
 /// The name of a mirror's state, given whether its link is paused.
@@ -94,7 +106,11 @@ pub fn stranded_records(topic: &TopicStatus) -> u64 {
 fn stranded_text(topic: &TopicStatus) -> Option<String> {
     let count = Some(stranded_records(topic)).filter(|count| *count > 0)?;
     let event = if topic.is_failover { "failover" } else { "promotion" };
-    Some(format!("the source has received {count} records since the {event}"))
+    Some(format!("the source has received {count} {} since the {event}", noun(count)))
+}
+
+fn noun(records: u64) -> &'static str {
+    if records == 1 { "record" } else { "records" }
 }
 
 /// Completes `link.findings` with what follows from the rest of the status, and puts the most severe first. `selects` says
@@ -111,8 +127,10 @@ pub fn complete_findings(link: &mut Status, selects: impl Fn(&str) -> bool, waiv
 
 fn lag_finding(link: &Status) -> Option<Finding> {
     let Lag { records, ms } = Lag::of_link(link);
-    let records = records.map_or("an unknown number of".to_owned(), |count| count.to_string());
-    let lag = format!("lags by {records} records and {} s", ms / 1000);
+    let records = records.map_or("an unknown number of records".to_owned(), |count| {
+        format!("{count} {}", noun(count))
+    });
+    let lag = format!("lags by {records} and {} s", ms / 1000);
     if link.is_paused && !link.is_ended {
         let detail = format!(
             "the link is paused, and {lag}; changes on either cluster since the pause are not checked"
@@ -174,7 +192,8 @@ fn promoted_findings(topic: &TopicStatus) -> impl Iterator<Item = Finding> {
     };
     let count = topic.partitions.iter().filter_map(missed).fold(0, u64::saturating_add);
     let uncopied = (count > 0 && topic.is_failover).then(|| {
-        let detail = format!("the source had {count} more records of topic {name} at the failover");
+        let detail =
+            format!("the source had {count} more {} of topic {name} at the failover", noun(count));
         let remedy = "once it is back, `jangbu link reverse --set-aside` recovers them";
         finding(Cause::UncopiedRecords, name, &detail, remedy)
     });

@@ -12,6 +12,7 @@ mod quotas;
 pub(crate) mod reassignments;
 mod restores;
 pub(crate) mod series;
+mod verification;
 
 use serde::Serialize;
 use utoipa::ToSchema;
@@ -35,6 +36,11 @@ pub(super) fn routes() -> OpenApiRouter<Shared> {
         .routes(routes!(restores::list_point_topics))
         .routes(routes!(restores::list_restores, restores::restore_topic))
         .routes(routes!(restores::cancel_restore))
+        .routes(routes!(
+            verification::get_verification,
+            verification::start_verification,
+            verification::cancel_verification
+        ))
         .routes(routes!(links::get_links, links::create_link))
         .routes(routes!(links::change_link, links::delete_link))
         .routes(routes!(quotas::list_quotas, quotas::alter_quotas))
@@ -63,6 +69,8 @@ struct Cluster {
     topics: usize,
     /// The partitions of those topics.
     partitions: usize,
+    /// The partitions of the internal topics that the caller may describe.
+    internal_partitions: usize,
 }
 
 /// Describes the cluster.
@@ -70,8 +78,8 @@ struct Cluster {
     responses((status = 200, description = "The cluster", body = Cluster)))]
 async fn get_cluster(context: Context) -> Json<Cluster> {
     let broker = &context.broker;
-    let mut topics = visible(&context);
-    topics.retain(|topic| !is_internal(&topic.name));
+    let (internal, topics): (Vec<_>, Vec<_>) =
+        visible(&context).into_iter().partition(|topic| is_internal(&topic.name));
     let down = down_brokers(broker);
     let controller_id = controller_id(broker, &down);
     let image = broker.controller.image();
@@ -85,5 +93,6 @@ async fn get_cluster(context: Context) -> Json<Cluster> {
         live_brokers: image.brokers.keys().filter(|id| !down.contains(id)).count(),
         topics: topics.len(),
         partitions: topics.iter().map(|topic| topic.partitions.len()).sum(),
+        internal_partitions: internal.iter().map(|topic| topic.partitions.len()).sum(),
     })
 }

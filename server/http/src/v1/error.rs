@@ -124,6 +124,7 @@ impl Kind {
             | Code::ReassignmentInProgress
             | Code::NoReassignmentInProgress
             | Code::InvalidTxnState
+            | Code::InvalidUpdateVersion
             | Code::ProducerFenced
             | Code::InvalidProducerEpoch
             | Code::SecurityDisabled => Self::Conflict,

@@ -52,6 +52,7 @@ impl Runner {
     pub(super) async fn promote(
         self: &Arc<Self>,
         request: &Request,
+        shown: Option<&str>,
         decided: impl Fn(),
     ) -> Result<Response, Refusal> {
         let (names, is_dry) = (&request.topics, request.action() == Action::CheckPromote);
@@ -74,7 +75,8 @@ impl Runner {
         if let Some(refusal) = obstructed(&findings) {
             return Ok(Response { links: vec![status], ..refusal });
         }
-        self.check_groups(request)?;
+        // The checks take on the source's new topics.
+        self.check_identity(shown).and_then(|()| self.check_groups(request))?;
         // They may still be written on the source, which the operator has accepted by excluding or waiving them.
         let (mut unchecked, checked) =
             (open(), BTreeSet::from_iter(mirrors.iter().map(|it| it.id)));

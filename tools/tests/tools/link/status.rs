@@ -152,7 +152,7 @@ fn health_lists_every_write_to_a_former_source() {
         .map(|name| new.lists(name)["detail"].as_str().unwrap().to_owned());
     let health = until("health lists both", || {
         let health = all_text(&new.0.run(&["cluster", "health"]));
-        (health.contains("1 more records") && health.contains(&topic)).then_some(health)
+        (health.contains("1 more record") && health.contains(&topic)).then_some(health)
     });
     assert!(!health.contains(&records), "the records are listed once: {health}");
     old.0.kill(0);

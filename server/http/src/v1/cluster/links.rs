@@ -8,12 +8,12 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use kafka_protocol::ResponseError;
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
+use utoipa::{IntoParams, ToSchema};
 
 use crate::Shared;
 use crate::v1::context::{Context, require, starting};
 use crate::v1::error::ApiError;
-use crate::v1::extract::{Json, Path};
+use crate::v1::extract::{Json, Path, Query};
 use jangbu_base::protocol::link_findings::{Described, sentence};
 use jangbu_base::protocol::link_status::{
     Lag, known_lag, link_state, part_name, problems, topic_problem, topic_state,
@@ -21,6 +21,7 @@ use jangbu_base::protocol::link_status::{
 use jangbu_base::protocol::proto::links::request::Action;
 use jangbu_base::protocol::proto::links::{Finding, Request, Spec, Status, TopicStatus};
 use jangbu_base::security::acl::{Operation, Resource};
+use jangbu_links::LinkId;
 
 /// The cluster's links.
 #[derive(Debug, Serialize, ToSchema)]
@@ -32,11 +33,13 @@ pub(super) struct ClusterLinks {
 #[derive(Debug, Serialize, ToSchema)]
 struct ClusterLink {
     name: String,
+    /// Changes when the link is created again, or gains or loses a topic.
+    identity: String,
     /// The bootstrap brokers of the source.
     source: String,
-    /// `mirroring`, `paused`, `promoting` or `promoted`.
+    /// `mirroring`, `disconnected`, `paused`, `promoting` or `promoted`.
     state: &'static str,
-    /// Over the topics that are neither failed nor promoted; null while the end of a partition is unknown or not confirmed.
+    /// Over the topics that are neither failed nor promoted, or what a failover of the link has left on the source. Null while the end of a partition is unknown or not confirmed.
     #[schema(required)]
     lag_records: Option<u64>,
     /// Of the partition that is furthest behind.
@@ -101,7 +104,9 @@ pub(super) async fn get_links(
 ) -> Result<Json<ClusterLinks>, ApiError> {
     require(&context.access, Operation::Describe, Resource::Cluster)?;
     let links = shared.status.links().ok_or_else(|| starting(&shared.status))?;
-    Ok(Json(ClusterLinks { links: links.statuses().await.iter().map(describe).collect() }))
+    let ids = links.ids();
+    let links = links.statuses().await.iter().map(|link| describe(link, &ids)).collect();
+    Ok(Json(ClusterLinks { links }))
 }
 
 /// A link to create. `jangbu link create` has further options.
@@ -145,6 +150,15 @@ pub(super) struct LinkChange {
     /// Changes nothing, and returns the findings or the refusal of the promotion or failover.
     #[serde(default)]
     dry_run: bool,
+    /// The link's `identity` as the caller has seen it. If it has changed, the request gets 409.
+    identity: Option<String>,
+}
+
+#[derive(Debug, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(super) struct Shown {
+    /// The link's `identity` as the caller has seen it. If it has changed, the request gets 409.
+    identity: Option<String>,
 }
 
 /// `promote` waits until nothing is lost. `failover` does not, and needs no source.
@@ -167,6 +181,9 @@ pub(super) struct LinkChanged {
     findings: Vec<LinkFinding>,
     /// Only after a promotion or a failover.
     cuts: Vec<LinkCut>,
+    /// Only after a dry run for the whole link: the link as it has found it, with any new topics of the source.
+    #[schema(required)]
+    link: Option<ClusterLink>,
 }
 
 /// Where a partition stopped being a mirror.
@@ -201,7 +218,7 @@ pub(super) async fn create_link(
     let spec =
         Some(Spec { source, credentials, topics, skips_schemas, waivers, ..Spec::default() });
     let request = Request { name, spec, ..Request::default() };
-    Ok((StatusCode::CREATED, manage(&shared, &context, Action::Create, request).await?))
+    Ok((StatusCode::CREATED, manage(&shared, &context, Action::Create, request, None).await?))
 }
 
 /// Pauses, resumes, promotes or fails over a link.
@@ -216,8 +233,15 @@ pub(super) async fn change_link(
     Path(name): Path<String>,
     Json(change): Json<LinkChange>,
 ) -> Result<Json<LinkChanged>, ApiError> {
-    let LinkChange { action, topics, waive: waivers, groups, keep_groups: kept_groups, dry_run } =
-        change;
+    let LinkChange {
+        action,
+        topics,
+        waive: waivers,
+        groups,
+        keep_groups: kept_groups,
+        dry_run,
+        identity,
+    } = change;
     let is_partial = matches!(action, LinkAction::Promote) && !topics.is_empty();
     let action = match action {
         _ if !is_partial && groups.len() + kept_groups.len() > 0 => {
@@ -239,22 +263,25 @@ pub(super) async fn change_link(
         LinkAction::Failover => Action::FailOver,
     };
     let request = Request { name, topics, waivers, groups, kept_groups, ..Request::default() };
-    manage(&shared, &context, action, request).await
+    manage(&shared, &context, action, request, identity).await
 }
 
 /// Deletes a link that has no mirrors left. Its topics are kept.
 ///
 /// Needs Alter on the cluster.
 #[utoipa::path(delete, path = "/cluster/links/{name}", operation_id = "delete_link", tag = "cluster",
-    params(("name" = String, Path)),
+    params(("name" = String, Path), Shown),
     responses((status = 204, description = "The link is deleted")))]
 pub(super) async fn delete_link(
     State(shared): State<Shared>,
     context: Context,
     Path(name): Path<String>,
+    Query(Shown { identity }): Query<Shown>,
 ) -> Result<StatusCode, ApiError> {
     let request = Request { name, ..Request::default() };
-    manage(&shared, &context, Action::Delete, request).await.map(|_| StatusCode::NO_CONTENT)
+    manage(&shared, &context, Action::Delete, request, identity)
+        .await
+        .map(|_| StatusCode::NO_CONTENT)
 }
 
 async fn manage(
@@ -262,11 +289,14 @@ async fn manage(
     context: &Context,
     action: Action,
     mut request: Request,
+    identity: Option<String>,
 ) -> Result<Json<LinkChanged>, ApiError> {
     require(&context.access, Operation::Alter, Resource::Cluster)?;
     let links = shared.status.links().ok_or_else(|| starting(&shared.status))?;
     request.set_action(action);
-    let mut response = links.manage(&context.access, request).await?;
+    let is_dry = matches!(action, Action::CheckPromote | Action::CheckFailOver);
+    let (ids, shows_link) = (links.ids(), is_dry && request.topics.is_empty());
+    let mut response = links.manage_shown(&context.access, request, identity).await?;
     let code = i16::try_from(response.error_code).unwrap_or(-1);
     if let Some(code) = ResponseError::try_from_code(code) {
         let error = ApiError::kafka(code, response.error_message());
@@ -280,6 +310,7 @@ async fn manage(
         warnings: response.warnings,
         findings: findings(&response.findings),
         cuts,
+        link: response.links.first().filter(|_| shows_link).map(|link| describe(link, &ids)),
     }))
 }
 
@@ -306,7 +337,7 @@ fn findings(all: &[Finding]) -> Vec<LinkFinding> {
     all.iter().map(Described::from).map(convert).collect()
 }
 
-fn describe(link: &Status) -> ClusterLink {
+fn describe(link: &Status, ids: &BTreeMap<String, LinkId>) -> ClusterLink {
     let topics = link.topics.iter().map(|topic| {
         let Lag { records, ms } = Lag::of(&topic.partitions);
         MirrorTopic {
@@ -321,6 +352,7 @@ fn describe(link: &Status) -> ClusterLink {
     let Lag { records, ms } = Lag::of_link(link);
     ClusterLink {
         name: link.name.clone(),
+        identity: ids.get(&link.name).copied().unwrap_or_default().identity(link),
         source: link.spec.as_ref().map(|spec| spec.source.clone()).unwrap_or_default(),
         state: link_state(link),
         lag_records: records,

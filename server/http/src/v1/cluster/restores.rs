@@ -6,8 +6,11 @@ use std::sync::Arc;
 
 use axum::extract::State;
 use axum::http::StatusCode;
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
+use uuid::Uuid;
 
 use crate::Shared;
 use crate::v1::context::{Context, catch_up, require, starting};
@@ -16,6 +19,7 @@ use crate::v1::extract::{Json, Path, Query};
 use crate::v1::page::{Page, Paging};
 use crate::v1::topics::topic_id;
 use jangbu_backup::Backups;
+use jangbu_backup::topic_restore::{Inventory, Shown};
 use jangbu_base::protocol::proto::admin::backup_request::Action;
 use jangbu_base::protocol::proto::admin::{BackupRequest, Outcome};
 use jangbu_base::security::acl::{Operation, Resource};
@@ -29,8 +33,10 @@ const PAUSE_RETENTION_MS: u64 = 86_400_000;
 pub(super) struct RestorePoint {
     id: u64,
     time_ms: i64,
-    /// False if it is known to need a lost object.
+    /// False if it is known to need a lost object, or is not `complete`.
     restorable: bool,
+    /// False if it lacks the end of a partition that had no leader. Its other topics can be restored.
+    complete: bool,
 }
 
 #[derive(Debug, Deserialize, IntoParams)]
@@ -38,6 +44,9 @@ pub(super) struct RestorePoint {
 pub(super) struct PointQuery {
     /// Selects the newest point at or before this time. By default, the newest point.
     time_ms: Option<i64>,
+    /// Also lists the topics that only earlier points have.
+    #[serde(default)]
+    with_earlier: bool,
 }
 
 /// The topics of a restore point.
@@ -45,15 +54,24 @@ pub(super) struct PointQuery {
 pub(super) struct PointTopics {
     /// The time of the point.
     time_ms: i64,
-    /// By name.
+    /// By name, and then the newest first.
     topics: Vec<PointTopic>,
+    /// False if `with_earlier` has stopped after about 2,000 points. Continue with an earlier `time_ms`.
+    complete: bool,
 }
 
 /// A topic as a restore point has it.
 #[derive(Debug, Serialize, ToSchema)]
 struct PointTopic {
     name: String,
+    /// The id that the topic had.
+    id: String,
     partitions: usize,
+    /// The newest of the selected points that has it, and the time of that point.
+    point_id: u64,
+    time_ms: i64,
+    /// Whether the cluster no longer has the topic with this id.
+    deleted: bool,
     /// Whether the cluster has a topic of this name now, so that a restore needs another.
     exists: bool,
 }
@@ -70,6 +88,10 @@ pub(super) struct NewRestore {
     new_name: Option<String>,
     /// Selects the newest point at or before this time. By default, the newest point that has the topic.
     time_ms: Option<i64>,
+    /// The point that the caller expects `time_ms` to select. If it is another, the request gets 409.
+    point_id: Option<u64>,
+    /// The id that the caller expects the topic to have in that point. If it is another, the request gets 409.
+    topic_id: Option<String>,
     /// Leaves out the records whose objects are lost. The request then reads the topic's objects first.
     #[serde(default)]
     allow_gaps: bool,
@@ -96,7 +118,7 @@ pub(super) struct StartedRestore {
 #[derive(Debug, Serialize, ToSchema)]
 pub(super) struct Restores {
     pending: Vec<PendingRestore>,
-    /// The last 32.
+    /// The last 32, newest first.
     failed: Vec<FailedRestore>,
 }
 
@@ -115,6 +137,14 @@ struct PendingRestore {
 #[derive(Debug, Serialize, ToSchema)]
 struct FailedRestore {
     id: String,
+    /// Of the new topic. It and the times are null for a failure before metadata version 14.
+    #[schema(required)]
+    name: Option<String>,
+    /// The time of the point.
+    #[schema(required)]
+    time_ms: Option<i64>,
+    #[schema(required)]
+    started_ms: Option<i64>,
     #[serde(serialize_with = "crate::v1::advice::plain")]
     reason: String,
 }
@@ -162,16 +192,21 @@ pub(super) async fn list_point_topics(
     context: Context,
     Query(query): Query<PointQuery>,
 ) -> Result<Json<PointTopics>, ApiError> {
-    let (point, mut found) =
-        backups(&shared, &context)?.point_topics(&context.access, query.time_ms).await?;
-    found.sort_unstable_by(|left, right| left.name.cmp(&right.name));
+    let Inventory { point, topics: mut found, is_complete: complete } = backups(&shared, &context)?
+        .point_topics(&context.access, query.time_ms, query.with_earlier)
+        .await?;
+    found.sort_unstable_by(|left, right| (&left.name, right.point).cmp(&(&right.name, left.point)));
     catch_up(&context.broker).await;
     let topics = found.into_iter().map(|topic| PointTopic {
         exists: context.broker.topic(&topic.name).is_some(),
-        partitions: topic.partitions.len(),
+        deleted: context.broker.topic_by_id(topic.id).is_none(),
+        id: topic_id(topic.id),
+        partitions: topic.partitions,
+        point_id: topic.point.manifest,
+        time_ms: topic.point.time_ms,
         name: topic.name,
     });
-    Ok(Json(PointTopics { time_ms: point.time_ms, topics: topics.collect() }))
+    Ok(Json(PointTopics { time_ms: point.time_ms, topics: topics.collect(), complete }))
 }
 
 /// Lists the topics that are being restored.
@@ -190,8 +225,13 @@ pub(super) async fn list_restores(context: Context) -> Result<Json<Restores>, Ap
         done_bytes: restore.progress.values().map(|of| of.done).sum(),
         total_bytes: restore.progress.values().map(|of| of.total).sum(),
     });
-    let failed = (image.restores.failures())
-        .map(|(id, reason)| FailedRestore { id: topic_id(id), reason: reason.to_owned() });
+    let failed = image.restores.failures().rev().map(|(failed, reason)| FailedRestore {
+        id: topic_id(Uuid::from_slice(&failed.id).unwrap_or_default()),
+        name: Some(failed.name.clone()).filter(|name| !name.is_empty()),
+        time_ms: failed.time_ms,
+        started_ms: failed.started_ms,
+        reason: reason.to_owned(),
+    });
     Ok(Json(Restores { pending: pending.collect(), failed: failed.collect() }))
 }
 
@@ -206,6 +246,8 @@ pub(super) async fn restore_topic(
     context: Context,
     Json(new): Json<NewRestore>,
 ) -> Result<(StatusCode, Json<StartedRestore>), ApiError> {
+    let source_id = new.topic_id.as_deref().map(parse_topic_id).transpose()?;
+    let shown = Shown { point_id: new.point_id, topic_id: source_id };
     let name = new.new_name.unwrap_or_else(|| new.topic.clone());
     let request = BackupRequest {
         topic: new.topic,
@@ -216,7 +258,8 @@ pub(super) async fn restore_topic(
         pause_retention_ms: new.pause_retention_ms.unwrap_or(PAUSE_RETENTION_MS),
         ..BackupRequest::default()
     };
-    let started = backups(&shared, &context)?.begin_restore(&context.access, request).await?;
+    let started =
+        backups(&shared, &context)?.begin_restore(&context.access, request, shown).await?;
     let (id, time_ms, gaps) = (topic_id(started.id), started.time_ms, started.gaps);
     Ok((StatusCode::ACCEPTED, Json(StartedRestore { id, name, time_ms, gaps })))
 }
@@ -238,8 +281,13 @@ pub(super) async fn cancel_restore(
     Ok(StatusCode::NO_CONTENT)
 }
 
+fn parse_topic_id(text: &str) -> Result<Uuid, ApiError> {
+    let id = URL_SAFE_NO_PAD.decode(text).ok().and_then(|bytes| Uuid::from_slice(&bytes).ok());
+    id.ok_or_else(|| ApiError::invalid(format!("topic_id '{text:.64}' is not a topic id")))
+}
+
 /// Checks the ACL that all actions share, so that its denial has the usual message.
-fn backups(shared: &Shared, context: &Context) -> Result<Arc<Backups>, ApiError> {
+pub(super) fn backups(shared: &Shared, context: &Context) -> Result<Arc<Backups>, ApiError> {
     require(&context.access, Operation::Alter, Resource::Cluster)?;
     shared.status.backups().ok_or_else(|| starting(&shared.status))
 }
@@ -253,6 +301,7 @@ fn points(outcome: &Outcome) -> Vec<RestorePoint> {
         id: *id,
         time_ms: *time_ms,
         restorable: !outcome.unrestorable.contains(id),
+        complete: !outcome.incomplete.contains(id),
     };
     outcome.ids.iter().zip(&outcome.times_ms).rev().map(point).collect()
 }

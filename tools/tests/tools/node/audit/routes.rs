@@ -162,6 +162,12 @@ impl Walk {
             "DELETE /cluster/backup/restores/{topic=held}",
             Value::Null,
         );
+        self.change("verify_backup", "POST /cluster/backup/verification", Value::Null);
+        self.change(
+            "cancel_backup_verification",
+            "DELETE /cluster/backup/verification",
+            Value::Null,
+        );
         let source = super::super::node();
         self.change(
             "create_link",
