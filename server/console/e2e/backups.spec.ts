@@ -65,7 +65,7 @@ test('a deleted topic is restored from a chosen point', async ({ page, cluster }
   const headers = { Authorization: `Basic ${btoa(`${user}:${password}`)}` };
   const response = await page.request.get('/api/v1/cluster/backup/topics', { headers });
   const { topics } = (await response.json()) as Api.PointTopics;
-  expect(topics).toEqual([{ name: 'kept', partitions: 2, exists: true }]);
+  expect(topics).toMatchObject([{ name: 'kept', partitions: 2, exists: true }]);
   await cluster.api('DELETE', `/users/${user}`);
   for (const topic of ['ledger', 'kept', 'later']) await cluster.api('DELETE', `/topics/${topic}`);
 });

@@ -1,6 +1,6 @@
 // A cluster link: its state, its lag and its actions.
 import { checkPage, confirmByName, expect, test } from './support/fixtures';
-import { button, field } from './support/locators';
+import { button, field, rows } from './support/locators';
 import { withSource } from './support/node';
 
 test('a link is created, paused, promoted and deleted', async ({ page, cluster }) => {
@@ -18,7 +18,7 @@ test('a link is created, paused, promoted and deleted', async ({ page, cluster }
     await expect(page.getByRole('dialog')).toContainText('because of 1 obstacle');
     await field(page, 'Waive unmatched-filter:absent').check();
     await button(page, 'Create').click();
-    const cells = page.getByRole('row').filter({ hasText: 'mirrored' }).getByRole('cell');
+    const cells = rows(page, 'Topics of old').filter({ hasText: 'mirrored' }).getByRole('cell');
     await expect(cells).toContainText(['mirrored', 'Mirroring', '1', /^0$/]);
     await expect(async () => {
       await page.goto('/ui/groups/copied');

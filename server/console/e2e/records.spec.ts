@@ -199,7 +199,7 @@ test('a search can be cancelled and continued', async ({ page, cluster }) => {
   await field(page, 'From').fill(localTime(START_MS + 10_000));
   await field(page, 'Until').fill(localTime(START_MS + 20_000));
   await button(page, 'Run search').click();
-  await expect(page.getByText('Scanned 10 of 10 offsets')).toBeVisible();
+  await expect(page.getByText('Scanned 290 of 290 offsets')).toBeVisible();
   await expect(records(page)).toHaveCount(5);
   await checkPage(page, 'records-search');
 });

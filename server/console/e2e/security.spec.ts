@@ -77,6 +77,8 @@ test('a user sees what its ACLs allow, until its password changes', async ({ pag
   await expect(names).toHaveText(['private', 'shared']);
   await page.getByRole('button', { name: 'Log out' }).click();
   await logIn(page, reader);
+  await link(page, 'Topics').click();
+  await expect(page).toHaveURL(/topics$/);
   await expect(names.first()).toBeVisible();
   expect(await names.allTextContents()).toEqual(['shared']);
 

@@ -15,17 +15,26 @@ import { AppRoutes } from './app/AppRoutes';
 import { SessionGate } from './app/SessionGate';
 import { finishSignOn } from './app/signOn';
 import { applyTheme, storedTheme } from './app/theme';
+import { Loading } from './components/States';
 import { Toasts } from './components/Toasts';
 
-const root = document.getElementById('root');
-if (!root) throw new Error('index.html has no #root');
+const element = document.getElementById('root');
+if (!element) throw new Error('index.html has no #root');
+const root = createRoot(element);
 
 applyTheme(storedTheme());
+const wait = (label: string) =>
+  root.render(
+    <main className="centered">
+      <Loading label={label} />
+    </main>,
+  );
+wait('Loading');
 await discoverPrefix();
-await finishSignOn();
+await finishSignOn(() => wait('Waiting for the identity provider'));
 // A relative icon would be fetched again for every view.
 document.querySelector('link[rel=icon]')?.setAttribute('href', externalUrl('/assets/favicon.svg'));
-createRoot(root).render(
+root.render(
   <StrictMode>
     <QueryClientProvider client={queryClient}>
       {/* Controls whose state is in the URL must update at once. */}

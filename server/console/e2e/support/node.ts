@@ -70,7 +70,7 @@ export class Node {
 type Cli = (args: string[], input?: string) => void;
 
 /** Runs `use` with the address of a cluster of one node, to link from. */
-export async function withSource(use: (brokers: string, cli: Cli) => Promise<void>) {
+export async function withSource(use: (brokers: string, cli: Cli, node: Node) => Promise<void>) {
   const directory = mkdtempSync(join(tmpdir(), 'jangbu-source-'));
   const source = new Node(1, join(directory, 'node'), ({ kafka }) => [
     '--listen',
@@ -80,12 +80,16 @@ export async function withSource(use: (brokers: string, cli: Cli) => Promise<voi
   ]);
   try {
     await source.start();
-    await use(source.kafka, (args, input) => {
-      execFileSync(binary(), [...args, '--brokers', source.kafka], {
-        input,
-        stdio: 'pipe',
-      });
-    });
+    await use(
+      source.kafka,
+      (args, input) => {
+        execFileSync(binary(), [...args, '--brokers', source.kafka], {
+          input,
+          stdio: 'pipe',
+        });
+      },
+      source,
+    );
   } finally {
     await source.kill();
     rmSync(directory, { recursive: true, force: true });

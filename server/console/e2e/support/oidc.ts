@@ -16,6 +16,8 @@ export class Provider {
   readonly url = `http://127.0.0.2:${this.port}`;
   /** These replace claims of the ID tokens. */
   claims: object = {};
+  /** The token endpoint fails with status 500 once this has resolved. */
+  outage: Promise<void> | undefined;
 
   flags(secretFile: string): string[] {
     writeFileSync(secretFile, CLIENT.secret, { mode: 0o600 });
@@ -31,6 +33,7 @@ export class Provider {
       await run();
     } finally {
       this.claims = {};
+      this.outage = undefined;
       server.close().closeAllConnections();
     }
   }
@@ -50,6 +53,9 @@ export class Provider {
       });
     } else if (pathname === '/keys') {
       json(KEY_SET);
+    } else if (pathname === '/token' && this.outage) {
+      await this.outage;
+      response.writeHead(500, { 'Content-Type': 'application/json' }).end('{}');
     } else if (pathname === '/token') {
       json(this.redeem(new URLSearchParams(await text(request)), request.headers.authorization));
     } else {

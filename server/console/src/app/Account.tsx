@@ -1,5 +1,5 @@
 // Who is logged in, with the groups that its ACLs may name.
-import { Link } from 'react-router';
+import { Link, useNavigate } from 'react-router';
 import { api } from '../api/client';
 import { useAction } from '../api/hooks';
 import { useSession } from '../api/session';
@@ -29,7 +29,11 @@ function Groups() {
 
 export function Account() {
   const session = useSession();
-  const logout = useAction(() => api.delete('/session'));
+  const navigate = useNavigate();
+  // The next user did not ask for this page, and may not be allowed to see it.
+  const logout = useAction(() => api.delete('/session'), {
+    onSuccess: () => void navigate(links.overview),
+  });
   if (!session.authenticated) {
     return session.login_available && <Link to={links.login}>Log in</Link>;
   }

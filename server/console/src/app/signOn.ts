@@ -19,8 +19,8 @@ export async function beginSignOn() {
   window.location.assign(url);
 }
 
-/** Runs before the first render, and replaces the provider's response in the URL with the page that was requested. */
-export async function finishSignOn() {
+/** Runs before the router starts, and replaces the provider's response in the URL with the page that was requested. */
+export async function finishSignOn(onWait: () => void) {
   const response = new URLSearchParams(window.location.search);
   const [code, state] = [response.get('code'), response.get('state')];
   if (window.location.pathname !== pathPrefix() + links.login || state === null) return;
@@ -32,6 +32,7 @@ export async function finishSignOn() {
       const reason = /^[a-z_]{1,40}$/.exec(response.get('error') ?? '')?.[0] ?? 'no reason given';
       throw new Error(`the identity provider refused the sign-on (${reason})`);
     }
+    onWait();
     await api.put('/session/oidc', { code, state, redirect_uri: externalUrl(links.login) });
   } catch (error) {
     failure = error;

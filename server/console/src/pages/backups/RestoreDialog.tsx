@@ -1,6 +1,7 @@
+// Restores the topic and the point that it shows. The node refuses if they are others by then.
 import { useQuery } from '@tanstack/react-query';
 import { useEffect, useState } from 'react';
-import { api } from '../../api/client';
+import { api, ApiError } from '../../api/client';
 import type { NewRestore, PointTopics, RestorePoint, StartedRestore } from '../../api/types';
 import { Checkbox, Field, FormDialog, TimeInput } from '../../components';
 import { formatTime } from '../../lib/format';
@@ -16,12 +17,14 @@ function usePointTopics(time: number | null) {
     const timer = setTimeout(() => setTime(time), TYPING_PAUSE_MS);
     return () => clearTimeout(timer);
   }, [time]);
-  return useQuery({
-    queryKey: ['/cluster/backup/topics', time_ms],
-    queryFn: ({ signal }) => api.get<PointTopics>('/cluster/backup/topics', { time_ms }, signal),
-    refetchOnWindowFocus: false,
+  const params = { time_ms, with_earlier: time_ms === null };
+  const query = useQuery({
+    queryKey: ['/cluster/backup/topics', params],
+    queryFn: ({ signal }) => api.get<PointTopics>('/cluster/backup/topics', params, signal),
+    staleTime: 'static',
     gcTime: 0,
   });
+  return { query, isCurrent: time_ms === time && !query.isFetching };
 }
 
 interface Props {
@@ -36,35 +39,43 @@ export function RestoreDialog({ point, onStarted, onClose }: Props) {
   const [name, setName] = useState('');
   const [time, setTime] = useState('');
   const [allowGaps, setAllowGaps] = useState(false);
+  const [chosenId, setChosenId] = useState<string | null>(null);
+  const asked = point?.time_ms ?? fromLocalInput(time);
+  const { query, isCurrent } = usePointTopics(asked);
+  const topics = query.data?.topics ?? [];
+  // Several topics may have had the name. The newest comes first.
+  const named = topics.filter((each) => each.name === topic.trim());
+  const chosen = named.find(({ id }) => id === chosenId) ?? named[0];
   const body: NewRestore = {
     topic: topic.trim(),
     new_name: name.trim() || null,
-    time_ms: point?.time_ms ?? fromLocalInput(time),
+    time_ms: chosen?.time_ms ?? asked,
+    point_id: point?.id ?? chosen?.point_id,
+    topic_id: chosen?.id,
     allow_gaps: allowGaps,
   };
-  const listed = usePointTopics(body.time_ms ?? null);
   const target = body.new_name ?? body.topic;
-  const isTaken = listed.data?.topics.some((each) => each.exists && each.name === target);
+  const isTaken = topics.some((each) => each.exists && each.name === target);
+  const from = point?.time_ms ?? chosen?.time_ms;
+  const restore = () =>
+    api.post<StartedRestore>('/cluster/backup/restores', body).catch((error: unknown) => {
+      if (error instanceof ApiError && error.status === 409) void query.refetch();
+      throw error;
+    });
   return (
     <FormDialog
       title="Restore topic"
       submit="Restore"
-      action={() => api.post<StartedRestore>('/cluster/backup/restores', body)}
+      action={restore}
+      disabled={!isCurrent}
       onSuccess={onStarted}
       onClose={onClose}
     >
       <p className="muted">
-        {point && `From the point of ${formatTime(point.time_ms)}. `}Retention and compaction of the
-        new topic are paused for a day.
+        {from !== undefined && `From the point of ${formatTime(from, true)}. `}Retention and
+        compaction of the new topic are paused for a day.
       </p>
-      <Field
-        label="Topic"
-        hint={
-          point
-            ? undefined
-            : 'For a topic that was deleted before this point, type its name or set a time.'
-        }
-      >
+      <Field label="Topic">
         <input
           required
           autoComplete="off"
@@ -73,7 +84,15 @@ export function RestoreDialog({ point, onStarted, onClose }: Props) {
           onChange={(event) => setTopic(event.target.value)}
         />
       </Field>
-      <PointTopicList query={listed} text={body.topic} onChoose={setTopic} />
+      <PointTopicList
+        query={query}
+        text={body.topic}
+        chosen={chosen}
+        onChoose={(each) => {
+          setTopic(each.name);
+          setChosenId(each.id);
+        }}
+      />
       {!point && (
         <Field label="As of" hint="By default, the newest point that has the topic.">
           <TimeInput value={time} onChange={(event) => setTime(event.target.value)} />

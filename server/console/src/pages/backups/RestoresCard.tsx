@@ -1,10 +1,10 @@
-// The restores that are running, and the outcome of those that this page began.
+// The restores that are running or have failed, and the outcome of those that this page began.
 import { useState } from 'react';
 import { Link } from 'react-router';
 import { api, path } from '../../api/client';
 import { currentData, useApi } from '../../api/hooks';
 import { useSession } from '../../api/session';
-import type { PendingRestore, Restores, StartedRestore } from '../../api/types';
+import type { FailedRestore, PendingRestore, Restores, StartedRestore } from '../../api/types';
 import {
   Alert,
   Button,
@@ -12,16 +12,17 @@ import {
   FormDialog,
   Meter,
   Name,
+  Notices,
   Table,
   Visible,
   type Column,
 } from '../../components';
-import { formatBytes, formatTime, sentence } from '../../lib/format';
+import { formatBytes, formatTime, NONE, sentence } from '../../lib/format';
 import { links } from '../../lib/url';
 
 const COLUMNS: Column<PendingRestore>[] = [
   { header: 'Topic', cell: (row) => <Name text={row.name} /> },
-  { header: 'Point', optional: true, cell: (row) => formatTime(row.time_ms) },
+  { header: 'Point', optional: true, cell: (row) => formatTime(row.time_ms, true) },
   {
     header: 'Progress',
     cell: ({ done_bytes: done, total_bytes: total }) => (
@@ -35,20 +36,24 @@ const COLUMNS: Column<PendingRestore>[] = [
   },
 ];
 
+const FAILED_COLUMNS: Column<FailedRestore>[] = [
+  { header: 'Topic', cell: (row) => <Name text={row.name ?? NONE} /> },
+  { header: 'Started', optional: true, cell: (row) => formatTime(row.started_ms) },
+  { header: 'Point', optional: true, cell: (row) => formatTime(row.time_ms, true) },
+  { header: 'Reason', cell: (row) => <Visible text={sentence(row.reason)} /> },
+];
+
 function Outcome({ restore, restores }: { restore: StartedRestore; restores: Restores }) {
   if (restores.pending.some(({ id }) => id === restore.id)) return null;
   const failure = restores.failed.find(({ id }) => id === restore.id);
   if (failure) {
-    return (
-      <Alert tone="danger">
-        {restore.name} was not restored. <Visible text={sentence(failure.reason)} />
-      </Alert>
-    );
+    const text = `topic ${restore.name} was not restored. ${sentence(failure.reason)}`;
+    return <Notices tone="danger" texts={[text]} />;
   }
   return (
     <Alert tone={restore.gaps.length > 0 ? 'warning' : 'ok'}>
       Restored <Link to={links.topic(restore.name)}>{restore.name}</Link> as of{' '}
-      {formatTime(restore.time_ms)}.
+      {formatTime(restore.time_ms, true)}.
       {restore.gaps.length > 0 && <Visible text={` It lacks: ${restore.gaps.join('; ')}.`} />}
     </Alert>
   );
@@ -77,6 +82,7 @@ export function RestoresCard({ started }: { started: StartedRestore[] }) {
     ),
   };
   if (!restores) return null;
+  const failed = restores.failed.filter(({ id }) => !listed.some((each) => each.id === id));
   return (
     <>
       {listed.map((restore) => (
@@ -88,6 +94,16 @@ export function RestoresCard({ started }: { started: StartedRestore[] }) {
             label="Restores"
             columns={read_only ? COLUMNS : [...COLUMNS, cancel]}
             rows={restores.pending}
+            rowKey={({ id }) => id}
+          />
+        </Card>
+      )}
+      {failed.length > 0 && (
+        <Card title="Failed restores" flush>
+          <Table
+            label="Failed restores"
+            columns={FAILED_COLUMNS}
+            rows={failed}
             rowKey={({ id }) => id}
           />
         </Card>

@@ -1,71 +1,55 @@
 // Pauses, resumes, ends and deletes a link.
-import { useState, type ReactNode } from 'react';
+import { useState } from 'react';
 import { api, path } from '../../api/client';
 import { useAction } from '../../api/hooks';
 import type { Need } from '../../api/permissions';
-import type { ClusterLink, LinkAction, LinkChanged } from '../../api/types';
-import { ConfirmByName, GuardedButton, InlineError, Notices } from '../../components';
-import { plural } from '../../lib/format';
-import { NotProtected } from './NotProtected';
-import { useObstacles } from './useObstacles';
+import type { ClusterLink, LinkChanged, LinkCut } from '../../api/types';
+import {
+  GuardedButton,
+  InlineError,
+  LocalTable,
+  Name,
+  Notices,
+  type Column,
+} from '../../components';
+import { formatNumber } from '../../lib/format';
+import { EndDialog, ENDINGS, type Ending } from './EndDialog';
 
 const ALTER: Need = ['alter', 'cluster'];
 
-type Ending = 'promote' | 'failover' | 'delete';
-
-const LABELS: Record<Ending, string> = {
-  promote: 'Promote',
-  failover: 'Fail over',
-  delete: 'Delete',
-};
-
-function consequence(ending: Ending, { lag_records: lag }: ClusterLink): ReactNode {
-  if (ending === 'delete') return 'The topics are kept. Mirrors must be promoted first.';
-  if (ending === 'promote') {
-    return 'Stop the producers of the source first. The mirrors copy what is left, then become writable topics and never follow the source again.';
-  }
-  const known =
-    lag === null ? 'The lag is unknown.' : `The last known lag is ${plural(lag, 'record')}.`;
-  return `The mirrors become writable at once, without what they have not copied. ${known}`;
-}
-
-interface EndProps {
-  link: ClusterLink;
-  ending: Ending;
-  action: (waive: string[]) => Promise<unknown>;
-  onClose: () => void;
-}
-
-function EndDialog({ link, ending, action, onClose }: EndProps) {
-  const { attempt, list } = useObstacles();
-  return (
-    <ConfirmByName
-      title={`${LABELS[ending]} ${link.name}`}
-      name={link.name}
-      submit={LABELS[ending]}
-      action={() => attempt(action)}
-      onClose={onClose}
-    >
-      <p>{consequence(ending, link)}</p>
-      {list.length > 0 ? list : ending !== 'delete' && <NotProtected link={link} />}
-    </ConfirmByName>
-  );
-}
+const CUT_COLUMNS: Column<LinkCut>[] = [
+  { header: 'Partition', cell: (row) => <Name text={`${row.topic}-${row.partition}`} /> },
+  { header: 'Cut at offset', numeric: true, cell: (row) => formatNumber(row.offset) },
+  {
+    header: 'End of the source',
+    numeric: true,
+    optional: true,
+    cell: (row) => formatNumber(row.source_end_offset),
+  },
+  {
+    header: 'Not copied',
+    numeric: true,
+    sort: 'lost',
+    value: (row) => row.not_copied,
+    cell: (row) => formatNumber(row.not_copied),
+  },
+  { header: 'Aborted transactions', numeric: true, cell: (row) => formatNumber(row.aborted_count) },
+];
 
 export function LinkActions({ link }: { link: ClusterLink }) {
-  const url = path`/cluster/links/${link.name}`;
   const [ending, setEnding] = useState<Ending | null>(null);
-  const [warnings, setWarnings] = useState<string[]>([]);
-  const change = async (action: LinkAction, waive: string[] = []) =>
-    setWarnings((await api.patch<LinkChanged>(url, { action, waive })).warnings);
+  const [result, setResult] = useState<LinkChanged | null>(null);
   const isPaused = link.state === 'paused';
-  const toggle = useAction(() => change(isPaused ? 'resume' : 'pause'));
+  const body = { action: isPaused ? 'resume' : 'pause' };
+  const toggle = useAction(() => api.patch<LinkChanged>(path`/cluster/links/${link.name}`, body), {
+    onSuccess: setResult,
+  });
   const endings: Ending[] =
     link.state === 'promoted' ? ['delete'] : ['promote', 'failover', 'delete'];
   return (
     <>
       <div className="row">
-        {(isPaused || link.state === 'mirroring') && (
+        {!['promoting', 'promoted'].includes(link.state) && (
           <GuardedButton
             needs={ALTER}
             small
@@ -78,17 +62,25 @@ export function LinkActions({ link }: { link: ClusterLink }) {
         )}
         {endings.map((each) => (
           <GuardedButton key={each} needs={ALTER} small onClick={() => setEnding(each)}>
-            {LABELS[each]}
+            {ENDINGS[each]}
           </GuardedButton>
         ))}
       </div>
       <InlineError error={toggle.error} />
-      <Notices tone="warning" texts={warnings} />
+      <Notices tone="warning" texts={result?.warnings ?? []} />
+      {result && result.cuts.length > 0 && (
+        <LocalTable
+          label={`Cuts of ${link.name}`}
+          columns={CUT_COLUMNS}
+          rows={result.cuts}
+          rowKey={({ topic, partition }) => `${topic}-${partition}`}
+        />
+      )}
       {ending && (
         <EndDialog
           link={link}
           ending={ending}
-          action={(waive) => (ending === 'delete' ? api.delete(url) : change(ending, waive))}
+          onChanged={setResult}
           onClose={() => setEnding(null)}
         />
       )}

@@ -29,6 +29,7 @@ import { NotProtected } from './NotProtected';
 const TONES: Record<string, Tone> = {
   mirroring: 'ok',
   paused: 'warning',
+  disconnected: 'danger',
   failed: 'danger',
   adopting: 'info',
   promoting: 'info',
@@ -63,15 +64,30 @@ const COLUMNS: Column<MirrorTopic>[] = [
   { header: 'Problem', cell: (row) => <Visible text={sentence(row.problem ?? '')} /> },
 ];
 
+/** How old this cluster's copy of each part is. */
+function Checked({ link }: { link: ClusterLink }) {
+  const ages = Object.entries(link.checked_ms).map(
+    ([part, ms]) =>
+      `${part.replace('acls', 'ACLs')} ${ms === null ? 'never' : `${formatDuration(ms)} ago`}`,
+  );
+  return ages.length > 0 && <p className="hint">Last checked: {ages.join(', ')}</p>;
+}
+
 function LinkCard({ link }: { link: ClusterLink }) {
+  const isPromoted = link.state === 'promoted';
   return (
     <Card title={link.name} actions={<Visible text={link.source} />}>
       <div className="stack">
         <Stats>
           <Stat label="State" value={formatLabel(link.state)} tone={TONES[link.state]} />
-          <Stat label="Lag in records" value={formatNumber(link.lag_records)} />
-          <Stat label="Behind by" value={formatDuration(link.lag_ms)} />
+          <Stat
+            label={isPromoted ? 'Records not copied' : 'Lag in records'}
+            value={link.lag_records === null ? 'Unknown' : formatNumber(link.lag_records)}
+            tone={isPromoted && link.lag_records !== 0 ? 'warning' : undefined}
+          />
+          {!isPromoted && <Stat label="Behind by" value={formatDuration(link.lag_ms)} />}
         </Stats>
+        <Checked link={link} />
         {!useSession().read_only && <LinkActions link={link} />}
         <NotProtected link={link} />
         <LocalTable

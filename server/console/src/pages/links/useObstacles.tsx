@@ -17,7 +17,7 @@ export function useObstacles() {
     request(waive).catch((error: unknown) => {
       if (!(error instanceof ApiError) || error.obstacles.length === 0) throw error;
       // A refusal omits the waived ones, which stay so that they can be unchecked.
-      setObstacles([...obstacles.filter(isWaived), ...error.obstacles]);
+      setObstacles((known) => [...known.filter(isWaived), ...error.obstacles]);
       const count = plural(error.obstacles.length, 'obstacle');
       throw new ApiError(error.status, error.code, `refused because of ${count}`);
     });
@@ -33,5 +33,5 @@ export function useObstacles() {
       )}
     </Alert>
   ));
-  return { attempt, list };
+  return { attempt, list, waive };
 }

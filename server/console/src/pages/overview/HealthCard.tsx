@@ -13,6 +13,8 @@ const LOOKS: Record<HealthStatus, { title: string; tone: Tone; icon: IconName }>
   critical: { title: 'The cluster is in a critical state', tone: 'danger', icon: 'error' },
 };
 
+const ORDER: HealthStatus[] = ['critical', 'warning', 'notice', 'unknown'];
+
 /** Sets the `commands` in a message as code. */
 function Message({ text }: { text: string }) {
   return sentence(text)
@@ -49,10 +51,14 @@ function Finding({ check, finding }: { check: string; finding: HealthFinding }) 
 function Verdict({ health }: { health: Health }) {
   const { title, tone, icon } = LOOKS[health.status];
   const passed = health.checks.filter((check) => check.status === 'ok').length;
-  const findings = health.checks.flatMap(({ name, findings }) =>
-    findings
-      .filter((finding) => finding.status !== 'ok')
-      .map((finding, at) => <Finding key={`${name} ${at}`} check={name} finding={finding} />),
+  const findings = ORDER.flatMap((status) =>
+    health.checks.flatMap(({ name, findings }) =>
+      findings
+        .filter((finding) => finding.status === status)
+        .map((finding, at) => (
+          <Finding key={`${status} ${name} ${at}`} check={name} finding={finding} />
+        )),
+    ),
   );
   return (
     <div className="health">

@@ -15,6 +15,7 @@ import { Traffic } from './Traffic';
 function ClusterOverview() {
   const cluster = useApi<Cluster>('/cluster').data;
   const degraded = cluster && cluster.live_brokers < cluster.brokers;
+  const internal = cluster?.internal_partitions ?? 0;
   return (
     <div className="stack compact">
       <HealthCard />
@@ -29,7 +30,11 @@ function ClusterOverview() {
           value={cluster?.controller_id == null ? NONE : `Broker ${cluster.controller_id}`}
         />
         <Stat label="Topics" value={formatNumber(cluster?.topics)} />
-        <Stat label="Partitions" value={formatNumber(cluster?.partitions)} />
+        <Stat
+          label="Partitions"
+          value={formatNumber(cluster?.partitions)}
+          hint={internal > 0 && `and ${formatNumber(internal)} internal`}
+        />
         <BackupStat />
       </Stats>
       <Traffic />

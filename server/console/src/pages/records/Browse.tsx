@@ -1,7 +1,8 @@
 // Pages of records: the newest first, or forwards from the start, an offset or a time.
-import type { Params } from '../../api/client';
-import type { Records } from '../../api/types';
-import { Button, Card, Empty, Loaded, TimeInput, Warnings } from '../../components';
+import { path, type Params } from '../../api/client';
+import { useApi } from '../../api/hooks';
+import type { Page, PartitionSummary, Records } from '../../api/types';
+import { Button, Card, Empty, Loaded, Loading, TimeInput, Warnings } from '../../components';
 import { useDraft } from '../../lib/draft';
 import { plural } from '../../lib/format';
 import { fromLocalInput, toLocalInput } from '../../lib/time';
@@ -77,10 +78,21 @@ function StartForm({ start, onChange }: { start: Start; onChange: (start: Params
   );
 }
 
-function NoRecords({ scope, isWhole }: { scope: Scope; isWhole: boolean }) {
-  if (!isWhole) return <Empty title="No records from here on">Choose an earlier start.</Empty>;
+function NoRecords({ scope }: { scope: Scope }) {
+  const { partition } = scope.params;
+  const range = partition ? { cursor: partition, limit: 1 } : { limit: 1000 };
+  const url = path`/topics/${scope.topic}/partitions`;
+  const { data, isPending } = useApi<Page<PartitionSummary>>(url, range, { refresh: false });
+  if (isPending) return <Loading />;
+  if (data?.items.some((each) => (each.last_stable_offset ?? 0) > 0)) {
+    return (
+      <Empty title="No records left">
+        Earlier ones have expired, or were deleted, compacted or aborted.
+      </Empty>
+    );
+  }
   return (
-    <Empty title={scope.params.partition ? 'No records in this partition' : 'No records yet'}>
+    <Empty title={partition ? 'No records in this partition' : 'No records yet'}>
       {scope.isWritable && (
         <>
           To write one from a terminal:
@@ -144,8 +156,10 @@ export function Browse({ scope }: { scope: Scope }) {
               empty={
                 warnings.length > 0 || !page?.at_end ? (
                   <Empty title="No records on this page" />
+                ) : isWhole ? (
+                  <NoRecords scope={scope} />
                 ) : (
-                  <NoRecords scope={scope} isWhole={isWhole} />
+                  <Empty title="No records from here on">Choose an earlier start.</Empty>
                 )
               }
             />

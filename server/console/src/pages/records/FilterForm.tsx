@@ -18,7 +18,7 @@ const EXAMPLES = [
 
 interface Props {
   submit: string;
-  /** Adds the time range of a search, and requires a filter. */
+  /** Adds the time range of a search, which needs that or a filter. */
   isSearch?: boolean;
   /** Called if the form is submitted unchanged. */
   onRepeat: () => void;
@@ -61,7 +61,7 @@ export function FilterForm({ submit, isSearch, onRepeat }: Props) {
             ref={input}
             className="mono"
             placeholder="A CEL expression, such as value.id == 7"
-            required={isSearch}
+            required={isSearch && !draft.since && !draft.until}
             spellCheck={false}
             autoCapitalize="none"
             value={draft.where}
@@ -80,7 +80,8 @@ export function FilterForm({ submit, isSearch, onRepeat }: Props) {
           A filter is a CEL expression over <code>key</code> and <code>value</code> (decoded),{' '}
           <code>key_text</code>, <code>value_text</code>, <code>headers</code>,{' '}
           <code>timestamp</code>, <code>partition</code> and <code>offset</code>. A record without
-          the field does not match. In a filter, a time without a zone is in UTC.
+          the field does not match. Write <code>value["a-b"]</code> for a name with a hyphen. In a
+          filter, a time without a zone is in UTC.
         </p>
         <div className="row">
           {EXAMPLES.map((where) => (

@@ -43,7 +43,7 @@ function KeyHistory({ topic, params }: { topic: string; params: Params }) {
               records={records}
               empty={
                 <Empty icon="key" title="No records have this key">
-                  A key must match byte for byte.
+                  Check the encoding. A record’s “History of this key” always uses its exact bytes.
                 </Empty>
               }
             />

@@ -91,12 +91,13 @@ export function Search({ scope }: { scope: Scope }) {
   return (
     <>
       <FilterForm submit="Run search" isSearch onRepeat={() => setRun(run + 1)} />
-      {where ? (
+      {(where ?? range.timestamp ?? range.until) ? (
         <SearchResults key={`${run} ${url}`} url={url} />
       ) : (
         <Card flush>
           <Empty icon="search" title="Search this topic">
-            The brokers scan from the oldest record on, and send only those that match the filter.
+            The brokers send only the records that match the filter, and whose own timestamp is at
+            or after From and before Until.
           </Empty>
         </Card>
       )}

@@ -38,12 +38,15 @@ const isTransient = (error: unknown) =>
 /** Each request of a search counts from zero, over what is left. */
 function addProgress(before: StreamState['progress'], now: SearchProgress) {
   const scanned = before?.scanned_records ?? 0;
+  const missing = now.missing_fields;
   return {
     scanned_records: scanned + now.scanned_records,
     total_records: scanned + now.total_records,
     scanned_bytes: (before?.scanned_bytes ?? 0) + now.scanned_bytes,
     errors: (before?.errors ?? 0) + now.errors,
     first_error: before?.first_error ?? now.first_error,
+    missing_fields:
+      before?.missing_fields?.filter((it) => missing?.includes(it) ?? true) ?? missing,
   };
 }
 
