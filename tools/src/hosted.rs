@@ -35,14 +35,15 @@ fn run_redrive(
     let (config, security) = settings(tunnel);
     with_error_code(async move {
         let client = Client::connect_with(config, security).await?;
-        jangbu_records::redrive::run_quietly(&client, &args, expected_scope.as_deref(), stopped).await
+        jangbu_records::redrive::run_quietly(&client, &args, expected_scope.as_deref(), stopped)
+            .await
     })
 }
 
 fn delete_key(tunnel: Tunnel, job: Job) -> Running {
-    let Job { topic, topic_id, key, dry_run, search_time } = job;
+    let Job { topic, topic_id, forms, dry_run, search_time } = job;
     let (topic_id, search_time) = (Some(topic_id), Some(search_time));
-    let request = key::Request { topic, topic_id, key: key.into(), dry_run, search_time };
+    let request = key::Request { topic, topic_id, forms, dry_run, search_time };
     let (config, security) = settings(tunnel);
     with_error_code(async move {
         let client = Client::connect_with(config.clone(), security.clone()).await?;

@@ -11,6 +11,7 @@ mod verdict;
 
 use std::collections::BTreeSet;
 use std::os::unix::ffi::OsStrExt;
+use std::sync::Mutex;
 use std::time::Duration;
 
 use anyhow::{Context, anyhow, bail, ensure};
@@ -19,6 +20,7 @@ use futures_util::future::{BoxFuture, LocalBoxFuture};
 use jangbu_cli::key::{DeleteArgs, KeyCommand};
 use jangbu_client::{Client, ClusterHealth, ConfigResource, ProducerConfig, Record};
 use jangbu_connection::{connect, health};
+use jangbu_schemas::key_forms::Form;
 use jangbu_terminal::explain::NotFound;
 use jangbu_terminal::output;
 use serde::Serialize;
@@ -27,6 +29,9 @@ use serde_json::json;
 use holders::{Holders, listed};
 use verdict::Verdict;
 
+/// More than the encodings of a key with every schema version that is tried.
+const FORMS_MAX: usize = 2000;
+
 /// A key to delete.
 #[derive(Debug)]
 pub struct Request {
@@ -34,8 +39,8 @@ pub struct Request {
     pub topic: String,
     /// If it is set, nothing is written to a topic with another id.
     pub topic_id: Option<String>,
-    /// The stored bytes of the key.
-    pub key: Bytes,
+    /// The bytes that the key may be stored as. Each form that has a value is deleted.
+    pub forms: Vec<Form>,
     /// Whether nothing is written.
     pub dry_run: bool,
     /// Bounds the search of the topic, and that of its dead letters. Without it they show their progress.
@@ -58,8 +63,9 @@ pub fn run(command: &KeyCommand, json: bool) -> LocalBoxFuture<'_, anyhow::Resul
 
 async fn execute(args: &DeleteArgs, json: bool) -> anyhow::Result<()> {
     let (topic, dry_run, name) = (&args.topic, args.dry_run, args.key.to_string_lossy());
-    let key = Bytes::copy_from_slice(args.key.as_bytes());
-    let request = Request { topic: topic.clone(), topic_id: None, key, dry_run, search_time: None };
+    let forms = vec![Form::exact(args.key.as_bytes().to_vec())];
+    let request =
+        Request { topic: topic.clone(), topic_id: None, forms, dry_run, search_time: None };
     let client = connect(&args.brokers).await?;
     let Outcome { partitions, erasure } = delete(&client, &request, health(&args.brokers)).await?;
     let shown = output::visible(&name);
@@ -87,18 +93,13 @@ pub fn delete<'a>(
     health: BoxFuture<'a, Option<ClusterHealth>>,
 ) -> BoxFuture<'a, anyhow::Result<Outcome>> {
     Box::pin(async move {
-        let Request { topic: name, key, .. } = request;
+        let (name, time) = (&request.topic, request.search_time.unwrap_or(Duration::MAX));
         let topic = client.topic(name).await?;
-        let search = async {
-            let (count, is_shown) = (topic.partitions.len(), request.search_time.is_none());
-            let is_key = |other: &[u8], _: i32| other == &key[..];
-            Holders::open(client, name, count, &is_key, is_shown).await?.of(key).await
-        };
-        let partitions =
-            tokio::time::timeout(request.search_time.unwrap_or(Duration::MAX), search).await;
-        let partitions = partitions.map_err(|_| {
+        let found = tokio::time::timeout(time, search(client, request, topic.partitions.len()));
+        let found = found.await.map_err(|_| {
             anyhow!("{name} was not searched in time, so nothing was written; run `jangbu key delete`, which has no time limit")
         })??;
+        let partitions = found.iter().flat_map(|(_, partitions)| partitions).copied().collect();
         if !request.dry_run {
             let (id, now) =
                 (request.topic_id.clone().or(topic.id()), client.topic(name).await?.id());
@@ -106,11 +107,52 @@ pub fn delete<'a>(
                 id == now,
                 "topic {name} was deleted and created again, so nothing was written"
             );
-            write_tombstones(client, name, key, &partitions).await?;
+            for (key, partitions) in &found {
+                write_tombstones(client, name, key, partitions).await?;
+            }
         }
         let facts = facts::gather(client, request, &topic, &partitions, health.await).await;
         Ok(Outcome { partitions, erasure: verdict::verdict(&facts) })
     })
+}
+
+impl Request {
+    fn matches(&self, key: &[u8]) -> bool {
+        self.forms.iter().any(|form| form.matches(key))
+    }
+}
+
+/// Each stored form of the key, with the partitions that have a value of it.
+async fn search(
+    client: &Client,
+    request: &Request,
+    partitions: usize,
+) -> anyhow::Result<Vec<(Bytes, BTreeSet<i32>)>> {
+    // A scan also meets spacings of a JSON key that no form has.
+    let keys = Mutex::new(BTreeSet::from_iter(request.forms.iter().map(|it| it.bytes.clone())));
+    let is_key = |key: &[u8], _: i32| {
+        let is_key = request.matches(key);
+        if is_key
+            && let Ok(mut keys) = keys.lock()
+            && keys.len() <= FORMS_MAX
+        {
+            keys.insert(key.to_vec());
+        }
+        is_key
+    };
+    let is_shown = request.search_time.is_none();
+    let holders = Holders::open(client, &request.topic, partitions, &is_key, is_shown).await?;
+    let keys = keys.into_inner().map_err(|_| anyhow!("the search has failed"))?;
+    ensure!(
+        keys.len() <= FORMS_MAX,
+        "the key has over {FORMS_MAX} spellings; give its exact bytes"
+    );
+    let mut found = Vec::new();
+    for key in keys.into_iter().map(Bytes::from) {
+        let partitions = holders.of(&key).await?;
+        found.extend((!partitions.is_empty()).then_some((key, partitions)));
+    }
+    Ok(found)
 }
 
 async fn write_tombstones(

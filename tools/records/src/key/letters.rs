@@ -141,7 +141,7 @@ impl Count {
         });
         match (&letter.key, &letter.value) {
             _ if !names_topic => {}
-            (Some(key), Some(_)) if *key == request.key => self.copies += 1,
+            (Some(key), Some(_)) if request.matches(key) => self.copies += 1,
             (None, None) if letter.headers.iter().any(|it| !it.name.starts_with(CONTEXT)) => {
                 self.anonymous += 1
             }

@@ -13,7 +13,7 @@ import {
   Loaded,
   Name,
   Notices,
-  Visible,
+  Prose,
 } from '../../components';
 import { formatRanges, formatTime } from '../../lib/format';
 import type { Scope } from './api';
@@ -23,7 +23,7 @@ const STATES = { never: 'Never', unknown: 'Unknown', none: 'Not stored' };
 function Deadline({ state, by_ms, reason }: ErasureDeadline) {
   return (
     <>
-      <b>{state === 'by' ? `By ${formatTime(by_ms)}` : STATES[state]}</b>: <Visible text={reason} />
+      <b>{state === 'by' ? `By ${formatTime(by_ms)}` : STATES[state]}</b>: <Prose text={reason} />
     </>
   );
 }
@@ -43,14 +43,14 @@ function Report({ log, disks, tier, backups, copies, notes, unchecked }: Erasure
       {/* The description has the kind, the name and the count. */}
       {copies.map(({ description, remedy, disks, backups }) => (
         <Alert key={description} tone="warning">
-          <b>Copy:</b> <Visible text={`${description}; ${remedy}`} />
+          <b>Copy:</b> <Prose text={`${description}; ${remedy}`} />
           <Deadlines places={{ disks, backups }} />
         </Alert>
       ))}
       <Notices tone="info" texts={notes} />
       {unchecked.map((what) => (
         <p key={what} className="muted">
-          Not checked: <Visible text={what} />
+          Not checked: <Prose text={what} />
         </p>
       ))}
     </>
@@ -75,9 +75,9 @@ function DeleteDialog({ topic, lookup, onDeleted, onClose }: DialogProps) {
     staleTime: 'static',
     gcTime: 0,
   });
-  const { topic_id, key_base64, partitions = [] } = preview.data ?? {};
+  const { topic_id, partitions = [] } = preview.data ?? {};
   const remove = () =>
-    api.delete(path`/topics/${topic}/key`, { key_base64, topic_id }) as Promise<KeyDeletion>;
+    api.delete(path`/topics/${topic}/key`, { ...lookup, topic_id }) as Promise<KeyDeletion>;
   return (
     <ConfirmByName
       title="Delete key"
@@ -93,7 +93,7 @@ function DeleteDialog({ topic, lookup, onDeleted, onClose }: DialogProps) {
         {(shown) => (
           <>
             <p>
-              The key <Name text={String(lookup.key ?? `${shown.key_base64} (Base64)`)} />{' '}
+              The key <Name text={String(lookup.key ?? `${lookup.key_base64} (Base64)`)} />{' '}
               {shown.partitions.length > 0
                 ? `gets a tombstone in ${partitionsOf(shown)} of`
                 : 'has no value to delete in'}{' '}

@@ -5,8 +5,6 @@
 use std::sync::OnceLock;
 use std::time::Duration;
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
 use kafka_protocol::ResponseError;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
@@ -21,6 +19,7 @@ use crate::v1::groups::redrive::Running;
 use crate::v1::topics::{require_quorum, topic_id};
 use jangbu_base::security::acl::{Operation, Resource};
 use jangbu_controller::Topic;
+use jangbu_schemas::key_forms::Form;
 
 /// Searches that a process runs at the same time.
 const RUNS_MAX: usize = 4;
@@ -33,7 +32,7 @@ pub struct Job {
     pub topic: String,
     /// As the client prints it. Nothing is written to a topic with another id.
     pub topic_id: String,
-    pub key: Vec<u8>,
+    pub forms: Vec<Form>,
     pub dry_run: bool,
     pub search_time: Duration,
 }
@@ -60,8 +59,6 @@ pub(super) struct Expected {
 #[derive(Debug, Serialize, ToSchema)]
 pub(super) struct KeyDeletion {
     topic_id: String,
-    /// The stored bytes of the key.
-    key_base64: String,
     /// The partitions that have a value of the key, and so get a tombstone.
     partitions: Vec<i32>,
     erasure: Erasure,
@@ -138,7 +135,7 @@ pub(super) async fn preview_key_deletion(
 
 /// Delete a key
 ///
-/// Writes a tombstone to every partition that has a value of the key, and gives 404 if none has. Needs Read and Write on the topic.
+/// Writes a tombstone to every partition that has a value of the key, in any form that a search finds, and gives 404 if none has. Needs Read and Write on the topic.
 #[utoipa::path(delete, path = "/topics/{topic}/key", operation_id = "delete_key", tag = "records",
     params(("topic" = String, Path), KeyParams, Expected),
     responses((status = 200, description = "The tombstones are written", body = KeyDeletion)))]
@@ -180,17 +177,18 @@ async fn run(
         erasure: Erasure,
     }
 
-    let missing = || ApiError::invalid("key or key_base64 is required");
-    let key = key.key(context).await?.ok_or_else(missing)?;
+    let forms = key.forms(context).await?;
+    if forms.is_empty() {
+        return Err(ApiError::invalid("key or key_base64 is required"));
+    }
     let embedded = || ApiError::conflict("deleting a key needs a node that runs as `jangbu serve`");
     let eraser = ERASER.get().ok_or_else(embedded)?;
     let busy = |_| ApiError::busy(format!("this node already searches for {RUNS_MAX} keys; retry"));
     let _turn = TURNS.try_acquire().map_err(busy)?;
-    let key_base64 = STANDARD.encode(&key);
     let job = Job {
         topic: topic.name.clone(),
         topic_id: topic.id.to_string(),
-        key,
+        forms,
         dry_run,
         search_time: SEARCH_TIME,
     };
@@ -202,5 +200,5 @@ async fn run(
     })?;
     let Outcome { partitions, erasure } =
         serde_json::from_value(outcome).map_err(|error| ApiError::internal(error.to_string()))?;
-    Ok(KeyDeletion { topic_id: topic_id(topic.id), key_base64, partitions, erasure })
+    Ok(KeyDeletion { topic_id: topic_id(topic.id), partitions, erasure })
 }
