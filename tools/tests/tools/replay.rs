@@ -177,7 +177,7 @@ fn saved_offsets_are_loaded_whole_or_not_at_all() {
 }
 
 #[test]
-fn an_export_continues_only_in_a_restored_topic_that_has_its_records() {
+fn an_export_continues_in_a_restored_topic_and_not_in_another() {
     let site = Site::start("--backup-interval 1h");
     let export = |name: &str| format!("consume t --to {name}.jsonl --resume");
     site.create("t", &[1, 2]);
@@ -189,13 +189,13 @@ fn an_export_continues_only_in_a_restored_topic_that_has_its_records() {
     });
     site.stamp("t", &[5]);
     site.ok(&export("whole"));
-    site.refused(&export("ahead"), 1, "restored without some records of partition 0");
+    site.ok(&export("ahead"));
     site.restore("t", || {});
     site.stamp("t", &[6]);
     site.ok(&export("whole"));
     assert_eq!(
         [site.exported("whole.jsonl"), site.exported("ahead.jsonl")],
-        ["1 2 3 5 6", "1 2 3 4"]
+        ["1 2 3 5 6", "1 2 3 4 5"]
     );
 
     site.ok("topic delete t");

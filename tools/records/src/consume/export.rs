@@ -52,9 +52,9 @@ struct Kept {
     /// The offset at which the export began, for the partitions where that is not 0.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     first: BTreeMap<i32, i64>,
-    /// The last record that was written, by partition. Release 0.5.0 has none.
+    /// The first and the last record that were written, by partition. Release 0.5.0 has none.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    last: BTreeMap<i32, Witness>,
+    witnesses: BTreeMap<i32, [Witness; 2]>,
     /// The time range, if records outside one are left out.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     times: Option<Range<i64>>,
@@ -247,7 +247,7 @@ impl Export {
             Some(mut kept) => {
                 kept.check(args, to)?;
                 if kept.id.is_some() && kept.id != topic.id() {
-                    restored::adopt(&mut kept, client, args, topic, to).await?;
+                    restored::adopt(&mut kept, client, args, topic, (to, json)).await?;
                 }
                 Kept { id: topic.id(), read_committed, ..kept }
             }
@@ -264,7 +264,7 @@ impl Export {
                 end: 0,
                 next: BTreeMap::new(),
                 first: BTreeMap::new(),
-                last: BTreeMap::new(),
+                witnesses: BTreeMap::new(),
                 times: args.times(),
                 decoded: args.decode,
                 read_committed,
@@ -312,7 +312,8 @@ impl Export {
             }
         }
         self.kept.next.insert(received.partition, received.offset + 1);
-        self.kept.last.insert(received.partition, Witness::of(received));
+        let witness = Witness::of(received);
+        self.kept.witnesses.entry(received.partition).or_insert([witness; 2])[1] = witness;
         self.is_dirty = true;
         Ok(())
     }

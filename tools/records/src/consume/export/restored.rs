@@ -1,13 +1,14 @@
 //! Decides whether an export can continue in a topic that has another id than the one it was taken from.
 //!
 //! A restored topic continues after a gap, which a recreated one does not. Whether it has what was exported shows in the last
-//! exported record of each partition, because a restore point holds a prefix of the log.
+//! exported record of each partition, because a restore point holds a prefix of the log. If the point ends earlier, the first shows it.
 
 use std::path::Path;
 
 use anyhow::bail;
 use jangbu_cli::ConsumeArgs;
 use jangbu_client::{Client, Position, Received, Topic, TopicPartition};
+use jangbu_terminal::output;
 use serde::{Deserialize, Serialize};
 
 use super::Kept;
@@ -35,21 +36,21 @@ impl Witness {
 enum Found {
     /// The same, as far as it retains them. The export continues at this offset.
     Same(i64),
-    /// An earlier state of the log.
-    Fewer,
+    /// An earlier state of the log, so the file has more than the topic. The export continues at this offset.
+    Fewer(i64),
     Other,
 }
 
 /// Moves the checkpoint to the restored `topic`.
 ///
 /// # Errors
-/// If the topic was recreated, or was restored without some exported records or with other ones.
+/// If the topic was recreated, or was restored with other records.
 pub(super) async fn adopt(
     kept: &mut Kept,
     client: &Client,
     args: &ConsumeArgs,
     topic: &Topic,
-    to: &Path,
+    (to, json): (&Path, bool),
 ) -> anyhow::Result<()> {
     let (to, name) = (to.display(), &args.topic);
     let mut reader = Reader::new(client, args.isolation.into());
@@ -63,17 +64,20 @@ pub(super) async fn adopt(
         };
         match found {
             Found::Same(next) => _ = kept.next.insert(partition, next),
-            Found::Fewer => has_fewer = Some(partition),
+            Found::Fewer(next) => {
+                kept.next.insert(partition, next);
+                has_fewer = Some(partition);
+            }
             Found::Other => bail!(
                 "{to} contains records from a deleted topic named {name}; export the new topic to another file"
             ),
         }
     }
     if let Some(partition) = has_fewer {
-        bail!(
-            "{name} was restored without some records of partition {partition} that {to} contains; export the \
-             restored topic to another file"
+        let text = format!(
+            "{name} was restored without some records of partition {partition}, which stay in {to}"
         );
+        output::labelled("note", &output::visible(&text), json);
     }
     Ok(())
 }
@@ -90,23 +94,32 @@ async fn compare(
     if next > gaps.end() {
         return Ok(Found::Other);
     }
-    let Some(witness) = kept.last.get(partition) else {
+    let Some(witnesses) = kept.witnesses.get(partition) else {
         let has_records = kept.first.get(partition).is_none_or(|first| *first < next);
         let is_beyond = has_records && gaps.skip(next - 1) > next;
-        return Ok(if is_beyond { Found::Fewer } else { Found::Same(next) });
+        return Ok(if is_beyond { Found::Fewer(next) } else { Found::Same(next) });
     };
-    let offset = witness.offset;
-    if gaps.skip(offset) != offset {
-        return Ok(Found::Fewer);
-    }
     let start = client.offset(topic, *partition, Position::Earliest).await?;
-    if offset < start {
-        return Ok(Found::Same(next.min(start)));
+    for witness @ &Witness { offset, .. } in witnesses.iter().rev() {
+        if gaps.skip(offset) != offset {
+            continue;
+        }
+        let is_last = offset == witnesses[1].offset;
+        let found = match offset < start {
+            true => None,
+            false => reader.read(place, offset..offset + 1).await?.0.first().map(Witness::of),
+        };
+        return Ok(match found {
+            Some(found) if found != *witness => Found::Other,
+            _ if !is_last => Found::Fewer(next),
+            _ if offset < start => Found::Same(next.min(start)),
+            None if !crate::key::is_compacted(client, topic).await => Found::Fewer(offset + 1),
+            // The offsets that the export has passed since may have records in this log.
+            _ => Found::Same(offset + 1),
+        });
     }
-    Ok(match reader.read(place, offset..offset + 1).await?.0.first() {
-        Some(found) if Witness::of(found) != *witness => Found::Other,
-        None if !crate::key::is_compacted(client, topic).await => Found::Fewer,
-        // The offsets that the export has passed since may have records in this log.
-        _ => Found::Same(offset + 1),
-    })
+    // The point is older than all that was exported, or belongs to another topic. Only the latter can have records to skip.
+    let first = kept.first.get(partition).map_or(start, |first| start.max(*first));
+    let skips_nothing = gaps.count(first..next) == 0;
+    Ok(if skips_nothing { Found::Fewer(next) } else { Found::Other })
 }
