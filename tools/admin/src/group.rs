@@ -5,8 +5,8 @@
 mod aim;
 mod delay;
 mod describe;
-mod list;
 mod file;
+mod list;
 mod reset;
 
 use std::collections::{BTreeMap, BTreeSet};

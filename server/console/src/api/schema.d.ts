@@ -217,6 +217,34 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/api/v1/cluster/backup/verification": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Describes the verification of the backup.
+         * @description Needs Alter on the cluster. The result of `jangbu backup verify` through a broker counts too.
+         */
+        get: operations["get_backup_verification"];
+        put?: never;
+        /**
+         * Begins to verify the backup.
+         * @description Needs Alter on the cluster. It downloads all that the restore points need. 409 while another one runs.
+         */
+        post: operations["verify_backup"];
+        /**
+         * Cancels the verification of the backup.
+         * @description Needs Alter on the cluster.
+         */
+        delete: operations["cancel_backup_verification"];
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/api/v1/cluster/balance": {
         parameters: {
             query?: never;
@@ -438,6 +466,47 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/api/v1/groups/{group}/offsets/export": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Save a group's offsets.
+         * @description The response is the CSV of `kafka-consumer-groups --export`. Needs Describe on the group, and leaves out the topics without
+         *     Describe. A group without committed offsets gives 409.
+         */
+        get: operations["export_offsets"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/v1/groups/{group}/offsets/import": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Reset a group's offsets from a file.
+         * @description As `kafka-consumer-groups --from-file`. Needs the ACLs of a reset, or with `dry_run` those of a preview.
+         */
+        post: operations["import_offsets"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/api/v1/groups/{group}/offsets/preview": {
         parameters: {
             query?: never;
@@ -493,6 +562,66 @@ export interface paths {
          * @description Needs the ACLs of `jangbu group redrive`, and shares its progress.
          */
         post: operations["redrive"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/v1/load/connections": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * List the busiest client connections.
+         * @description Needs Describe on the cluster.
+         */
+        get: operations["sample_connections"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/v1/load/partitions": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * List the busiest partitions.
+         * @description Needs Describe on the cluster. Topics without Describe are left out.
+         */
+        get: operations["sample_partitions"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/v1/load/partitions/{topic}/{partition}": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * List the top producers and keys of a partition.
+         * @description Needs Describe on the cluster and on the topic. The keys need Read on the topic.
+         */
+        get: operations["sample_partition"];
+        put?: never;
+        post?: never;
         delete?: never;
         options?: never;
         head?: never;
@@ -739,6 +868,27 @@ export interface paths {
         patch: operations["alter_topic_configs"];
         trace?: never;
     };
+    "/api/v1/topics/{topic}/erasure": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Preview the deletion of a key
+         * @description Says by when its values would be gone from disks and backups, and what has copies, also if it is deleted already. Needs Read
+         *     on the topic. What the caller may not see is reported as unknown or unchecked.
+         */
+        get: operations["preview_key_deletion"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/api/v1/topics/{topic}/history": {
         parameters: {
             query?: never;
@@ -751,6 +901,26 @@ export interface paths {
         put?: never;
         post?: never;
         delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/v1/topics/{topic}/key": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        post?: never;
+        /**
+         * Delete a key
+         * @description Writes a tombstone to every partition that has a value of the key, in any form that a search finds, and gives 404 if none has. Needs Read and Write on the topic.
+         */
+        delete: operations["delete_key"];
         options?: never;
         head?: never;
         patch?: never;
@@ -839,6 +1009,26 @@ export interface paths {
         get: operations["tail_records"];
         put?: never;
         post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/v1/topics/{topic}/trim": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Permanently deletes the oldest records of a topic.
+         * @description Needs Delete on the topic. Offsets are clamped to the log. After 503 some partitions may be trimmed; repeat it with `offsets`.
+         */
+        post: operations["trim_topic"];
         delete?: never;
         options?: never;
         head?: never;
@@ -1037,12 +1227,16 @@ export interface components {
             goal: string | null;
             /** @description Whether `jangbu.auto.balance.enable` is set. */
             is_automatic: boolean;
+            /** @description Whether no move would improve the cluster, and no broker is over its disk's limit or far from its share. */
+            is_balanced: boolean;
             /** @description The partitions of which it would change only the preferred leader. */
             leaders_to_change: number;
             /** @description The partitions of which a rebalance would move a replica. */
             partitions_to_move: number;
             /** @description The same as a sentence. */
             problem: string | null;
+            /** @description What a rebalance would not reach, and why. Null if there is nothing. */
+            shortfall: string | null;
             /** @description The brokers that have not reported their sizes. The figures are estimates unless this is empty. */
             silent_brokers: number[];
         };
@@ -1067,7 +1261,7 @@ export interface components {
             replicas: number;
             /**
              * Format: int64
-             * @description Its bytes in a perfectly even cluster. Null if it is down or draining.
+             * @description Its bytes in a perfectly even cluster. Null if it is down, draining or cordoned.
              */
             share_bytes: number | null;
         };
@@ -1156,6 +1350,8 @@ export interface components {
              * @description Null while no controller is known.
              */
             controller_id: number | null;
+            /** @description The partitions of the internal topics that the caller may describe. */
+            internal_partitions: number;
             live_brokers: number;
             /** Format: int32 */
             metadata_version: number;
@@ -1177,6 +1373,8 @@ export interface components {
             checked_ms: {
                 [key: string]: number | null;
             };
+            /** @description Changes when the link is created again, or gains or loses a topic. */
+            identity: string;
             /**
              * Format: int64
              * @description Of the partition that is furthest behind.
@@ -1184,7 +1382,7 @@ export interface components {
             lag_ms: number;
             /**
              * Format: int64
-             * @description Over the topics that are neither failed nor promoted; null while the end of a partition is unknown or not confirmed.
+             * @description Over the topics that are neither failed nor promoted, or what a failover of the link has left on the source. Null while the end of a partition is unknown or not confirmed.
              */
             lag_records: number | null;
             name: string;
@@ -1194,7 +1392,7 @@ export interface components {
             problems: string[];
             /** @description The bootstrap brokers of the source. */
             source: string;
-            /** @description `mirroring`, `paused`, `promoting` or `promoted`. */
+            /** @description `mirroring`, `disconnected`, `paused`, `promoting` or `promoted`. */
             state: string;
             topics: components["schemas"]["MirrorTopic"][];
         };
@@ -1206,7 +1404,7 @@ export interface components {
         ConfigChanges: {
             /** @description Make the change even if it deletes existing records. */
             accept_loss?: boolean;
-            /** @description New values by name; null removes the override. */
+            /** @description New values by name; null removes the override. Durations and sizes may have a unit, as in `7d` and `1GiB`. */
             configs: {
                 [key: string]: string | null;
             };
@@ -1238,6 +1436,58 @@ export interface components {
             /** @description Only after a dry run: the records that the change would delete. */
             losses?: components["schemas"]["RecordLoss"][] | null;
         };
+        /** @description A client's connection to a Kafka port. Rates are those of the sample, and the other numbers count from the start of the connection. */
+        ConnectionLoad: {
+            /** @description The client's IP address and port. */
+            address: string;
+            /** Format: double */
+            age_seconds: number;
+            /** Format: int32 */
+            broker: number;
+            /** Format: int64 */
+            bytes_in: number;
+            /** Format: double */
+            bytes_in_per_second: number;
+            /** Format: int64 */
+            bytes_out: number;
+            /** Format: double */
+            bytes_out_per_second: number;
+            client_id: string;
+            /**
+             * Format: int64
+             * @description Responses with an error code.
+             */
+            errors: number;
+            /** @description The API of its last request. */
+            last_api: string | null;
+            last_error: string | null;
+            listener: string;
+            /** @description False if it was closed during the sample. */
+            open: boolean;
+            principal: string;
+            /** Format: int64 */
+            requests: number;
+            /** Format: double */
+            requests_per_second: number;
+            /** @description The name and version of the client library, if it has sent them. */
+            software: string | null;
+            /**
+             * Format: double
+             * @description How long quotas have delayed it.
+             */
+            throttled_seconds: number;
+        };
+        /** @description The busiest connections to the Kafka ports. */
+        ConnectionSample: {
+            /** @description By their bytes per second, then by their total bytes. */
+            connections: components["schemas"]["ConnectionLoad"][];
+            /** @description Those of them that were opened during the sample. */
+            opened: number;
+            /** @description The matching connections that were open during the sample, listed or not. */
+            total: number;
+            /** @description Why a part is missing. */
+            warnings: string[];
+        };
         /** @description The dead letters of a share group. */
         DeadLetters: {
             obstacles: components["schemas"]["Obstacle"][];
@@ -1246,6 +1496,49 @@ export interface components {
             /** @description Why `obstacles` may be incomplete. */
             warnings: string[];
         };
+        /** @description How far a group is behind in time, in one partition or in the worst of several. */
+        Delay: {
+            /**
+             * Format: double
+             * @description The time since the last offset commit. Null without one, and in a share group.
+             */
+            commit_age_seconds: number | null;
+            /** @description At most one for each cause, the most urgent first. */
+            findings: components["schemas"]["LagFinding"][];
+            /**
+             * Format: double
+             * @description The age of the next unread record, by its timestamp. 0 without one, and null if that is unknown.
+             */
+            lag_seconds: number | null;
+        };
+        /** @description By when the values are gone if the key is deleted now, and the configs stay as they are. */
+        Erasure: {
+            backups: components["schemas"]["ErasureDeadline"];
+            /** @description The deletion does not reach these. */
+            copies: components["schemas"]["KeyCopy"][];
+            disks: components["schemas"]["ErasureDeadline"];
+            /** @description From what consumers can read. */
+            log: components["schemas"]["ErasureDeadline"];
+            notes: string[];
+            tier: components["schemas"]["ErasureDeadline"] | null;
+            /** @description Where else the values may be. */
+            unchecked: string[];
+        };
+        /** @description By when a place has no value of the key. */
+        ErasureDeadline: {
+            /**
+             * Format: int64
+             * @description Unix milliseconds; null unless the state is `by`.
+             */
+            by_ms: number | null;
+            reason: string;
+            state: components["schemas"]["ErasureState"];
+        };
+        /**
+         * @description `none` means that there is no such place.
+         * @enum {string}
+         */
+        ErasureState: "by" | "never" | "unknown" | "none";
         /** @description The body of every failed request. */
         ErrorBody: {
             error: components["schemas"]["ErrorDetail"];
@@ -1264,10 +1557,19 @@ export interface components {
         /** @description A restore that has failed or was cancelled. */
         FailedRestore: {
             id: string;
+            /** @description Of the new topic. It and the times are null for a failure before metadata version 14. */
+            name: string | null;
             reason: string;
+            /** Format: int64 */
+            started_ms: number | null;
+            /**
+             * Format: int64
+             * @description The time of the point.
+             */
+            time_ms: number | null;
         };
         /** @description A consumer, share or streams group. */
-        Group: {
+        Group: components["schemas"]["Delay"] & {
             assignor: string | null;
             /**
              * Format: int32
@@ -1289,6 +1591,8 @@ export interface components {
              */
             offsets: components["schemas"]["GroupOffset"][];
             protocol: components["schemas"]["GroupProtocol"];
+            /** @description Changes with the committed offsets; for `expected_revision`. Absent while the coordinator runs the previous release. */
+            revision?: string | null;
             /** @description Kafka's name of the state, such as `Stable` or `Empty`. */
             state: string;
             /** @description The total lag every 15 s for up to 15 minutes, oldest first. A new coordinator starts without samples. */
@@ -1297,7 +1601,7 @@ export interface components {
             warnings: string[];
         };
         /** @description A group's position in one partition. */
-        GroupOffset: {
+        GroupOffset: components["schemas"]["Delay"] & {
             /**
              * Format: int64
              * @description In a share group the start offset, below which every record is finished.
@@ -1348,7 +1652,7 @@ export interface components {
          */
         GroupProtocol: "classic" | "consumer" | "share" | "streams";
         /** @description A consumer group or share group in a list. */
-        GroupSummary: {
+        GroupSummary: components["schemas"]["Delay"] & {
             /**
              * Format: int32
              * @description The id of the coordinating broker.
@@ -1387,7 +1691,7 @@ export interface components {
         };
         /** @description The result of one check. */
         HealthCheck: {
-            /** @description Empty if the check passed. */
+            /** @description The most serious first. Empty if the check passed, or if an earlier check says why this one is `unknown` too. */
             findings: components["schemas"]["HealthFinding"][];
             name: string;
             status: components["schemas"]["HealthStatus"];
@@ -1396,8 +1700,9 @@ export interface components {
         HealthFinding: {
             /** @description The brokers that cause it. */
             brokers: number[];
+            /** @description Includes the partitions of internal topics. */
             partition_count: number;
-            /** @description The first five affected partitions, as `topic-number`. */
+            /** @description Five affected partitions as `topic-number`, internal ones last. */
             partitions: string[];
             reason: string;
             remedy: string | null;
@@ -1417,12 +1722,98 @@ export interface components {
             /** @description A partition that is named here may hold newer records. */
             warnings: string[];
         };
+        /** @description The busiest partitions. */
+        HotPartitions: {
+            /** @description By their bytes per second. Idle ones are left out. */
+            partitions: components["schemas"]["PartitionLoad"][];
+            /** @description Why a part is missing. */
+            warnings: string[];
+        };
+        /** @description A whole number, or text. For a time: Unix milliseconds, or text such as `1h` (ago), `2026-01-31` or `2026-01-31T12:00:00Z`. */
+        IntegerOrText: number | string;
+        /** @description Another place that has values of the key, or may have. */
+        KeyCopy: {
+            backups: components["schemas"]["ErasureDeadline"];
+            description: string;
+            disks: components["schemas"]["ErasureDeadline"];
+            /** @description `dead_letters`, `mirror`, `link_source` or `conflict`. */
+            kind: string;
+            /** @description The topic, the link's host, the source's brokers, or the conflict's id. */
+            name: string;
+            /**
+             * Format: int64
+             * @description Null if they cannot be counted from here.
+             */
+            records: number | null;
+            remedy: string;
+        };
+        /** @description The deletion of a key, and what remains of its values. */
+        KeyDeletion: {
+            erasure: components["schemas"]["Erasure"];
+            /** @description The partitions that have a value of the key, and so get a tombstone. */
+            partitions: number[];
+            topic_id: string;
+        };
+        /** @description The sampled records of one key. */
+        KeyLoad: {
+            /** @description Whether `key` is in base64, because it is not UTF-8. */
+            base64: boolean;
+            /**
+             * Format: int64
+             * @description Of the records, uncompressed.
+             */
+            bytes: number;
+            /** @description Its first 256 bytes. Null for records without a key. */
+            key: string | null;
+            /** Format: int64 */
+            records: number;
+        };
+        /** @description The most frequent keys among the records that were written during the sample, or else among the newest records. */
+        KeySample: {
+            /**
+             * Format: int64
+             * @description Exclusive.
+             */
+            end_offset: number;
+            keys: components["schemas"]["KeyLoad"][];
+            /**
+             * Format: int64
+             * @description How many records between these offsets were read.
+             */
+            records: number;
+            /** Format: int64 */
+            start_offset: number;
+        };
+        /**
+         * @description The kinds of findings, the most urgent first.
+         * @enum {string}
+         */
+        LagCause: "overtaken" | "expiring" | "stuck" | "open_transaction";
+        /** @description Why a group needs attention. */
+        LagFinding: {
+            cause: components["schemas"]["LagCause"];
+            message: string;
+            /**
+             * Format: int64
+             * @description The first offset that it concerns.
+             */
+            offset: number;
+            /** Format: int32 */
+            partition: number;
+            /** @description How many partitions have this cause. The other fields describe the one that is furthest behind. */
+            partitions: number;
+            topic: string;
+        };
         /** @description A group's total lag at one time. */
         LagSample: {
             /** Format: int64 */
             lag: number;
             /** Format: int64 */
             time_ms: number;
+        };
+        /** @description The verification that runs, or else the last one. */
+        LastVerification: {
+            verification: components["schemas"]["Verification"] | null;
         };
         /**
          * @description `promote` waits until nothing is lost. `failover` does not, and needs no source.
@@ -1436,6 +1827,8 @@ export interface components {
             dry_run?: boolean;
             /** @description For a promotion of `topics`: groups to hand over although they read a mirror. */
             groups?: string[];
+            /** @description The link's `identity` as the caller has seen it. If it has changed, the request gets 409. */
+            identity?: string | null;
             /** @description For a promotion of `topics`: groups to leave with the source. */
             keep_groups?: string[];
             /** @description The topics to promote or fail over. By default, the whole link. */
@@ -1449,6 +1842,7 @@ export interface components {
             cuts: components["schemas"]["LinkCut"][];
             /** @description What the change leaves unprotected or gives up. The cause `pending-handover` means that it is incomplete; repeat it. */
             findings: components["schemas"]["LinkFinding"][];
+            link: components["schemas"]["ClusterLink"] | null;
             /** @description Advice, and each finding as a sentence. */
             warnings: string[];
         };
@@ -1597,6 +1991,10 @@ export interface components {
         };
         /** @description Where a partition is to be. */
         NewReplicas: {
+            /** @description Refuse the change unless these are the partition's `target_replicas`, or its `replicas` if it is not moving. */
+            expected_replicas?: number[] | null;
+            /** @description Refuse the change unless the topic has this id. */
+            expected_topic_id?: string | null;
             /** @description Broker ids, the preferred leader first. */
             replicas: number[];
         };
@@ -1615,11 +2013,18 @@ export interface components {
             pause_retention_ms?: number | null;
             /**
              * Format: int64
+             * @description The point that the caller expects `time_ms` to select. If it is another, the request gets 409.
+             */
+            point_id?: number | null;
+            /**
+             * Format: int64
              * @description Selects the newest point at or before this time. By default, the newest point that has the topic.
              */
             time_ms?: number | null;
             /** @description Its name in the backup. */
             topic: string;
+            /** @description The id that the caller expects the topic to have in that point. If it is another, the request gets 409. */
+            topic_id?: string | null;
         };
         /** @description A sign-on to begin. */
         NewSignOn: {
@@ -1628,6 +2033,7 @@ export interface components {
         };
         /** @description A topic to create. Omitted fields take the broker's defaults. */
         NewTopic: {
+            /** @description Durations and sizes may have a unit, as in `7d` and `1GiB`. */
             configs?: {
                 [key: string]: string;
             } | null;
@@ -1674,9 +2080,26 @@ export interface components {
             /** @description False for a preview. */
             applied: boolean;
             changes: components["schemas"]["OffsetChange"][];
+            /** @description That of the group before the reset; absent for a new group. */
+            revision?: string | null;
+        };
+        /** @description A file of offsets to load. */
+        OffsetFile: {
+            /** @description Lines of `TOPIC,PARTITION,OFFSET`, or of `GROUP,TOPIC,PARTITION,OFFSET`, of which only this group's count. */
+            csv: string;
+            /** @description Changes nothing, and also works while the group has members. */
+            dry_run?: boolean;
+        };
+        /** @description What a file does to a group. */
+        OffsetImport: {
+            /** @description The file's offsets, in the order of the changes. A target differs where the partition does not have that offset. */
+            requested: number[];
+            reset: components["schemas"]["OffsetChanges"];
         };
         /** @description Where a group's offsets are to go. */
         OffsetReset: {
+            /** @description Refuse the reset unless the group has this `revision`. */
+            expected_revision?: string | null;
             /** @description Only for `offsets`, in place of the other fields. This applies exactly what a preview has shown. */
             offsets?: components["schemas"]["NewOffset"][] | null;
             /** @description Only these partitions of `topic`. */
@@ -1684,32 +2107,7 @@ export interface components {
             to: components["schemas"]["ResetTarget"];
             /** @description All partitions of this topic. Without it, every partition that has a committed offset. */
             topic?: string | null;
-            /**
-             * Format: int64
-             * @description The offset, the time in Unix ms, or the number of records to shift by. Not for `earliest` and `latest`.
-             */
-            value?: number | null;
-        };
-        /** @description One page of a list. */
-        Page_Acl: {
-            items: {
-                /** @description An IP address, or `*` for any. */
-                host: string;
-                operation: components["schemas"]["AclOperation"];
-                pattern: components["schemas"]["AclPattern"];
-                permission: components["schemas"]["AclPermission"];
-                /** @description `User:NAME` or `Group:NAME`, or `User:*` for everyone. */
-                principal: string;
-                /** @description A name or prefix; the literal `*` matches every name. The cluster's name is `kafka-cluster`. */
-                resource_name: string;
-                resource_type: components["schemas"]["AclResourceType"];
-            }[];
-            /** @description The `cursor` of the next page; null on the last one. */
-            next_cursor: string | null;
-            /** @description The number of items on all pages. */
-            total: number;
-            /** @description Why the list may be incomplete, such as a broker that did not respond. */
-            warnings: string[];
+            value?: components["schemas"]["IntegerOrText"] | null;
         };
         /** @description One page of a list. */
         Page_BrokerSummary: {
@@ -1745,7 +2143,7 @@ export interface components {
         };
         /** @description One page of a list. */
         Page_GroupSummary: {
-            items: {
+            items: (components["schemas"]["Delay"] & {
                 /**
                  * Format: int32
                  * @description The id of the coordinating broker.
@@ -1763,7 +2161,7 @@ export interface components {
                 state: string;
                 /** @description The topics that it consumes or has committed offsets for. */
                 topics: string[];
-            }[];
+            })[];
             /** @description The `cursor` of the next page; null on the last one. */
             next_cursor: string | null;
             /** @description The number of items on all pages. */
@@ -1803,6 +2201,8 @@ export interface components {
                 size_bytes: number | null;
                 /** Format: int64 */
                 start_offset: number | null;
+                /** @description The replicas once a reassignment in progress has finished. Null without one. */
+                target_replicas: number[] | null;
             }[];
             /** @description The `cursor` of the next page; null on the last one. */
             next_cursor: string | null;
@@ -1818,10 +2218,12 @@ export interface components {
                 entity: {
                     [key: string]: string | null;
                 };
-                /** @description By Kafka's names, such as `producer_byte_rate`. In a change, null removes a limit, and those that are left out stay. */
+                /** @description By Kafka's names, such as `producer_byte_rate`. */
                 limits: {
                     [key: string]: number | null;
                 };
+                /** @description Why it may not apply to whom it was meant for; absent if there is no reason. */
+                warnings?: string[];
             }[];
             /** @description The `cursor` of the next page; null on the last one. */
             next_cursor: string | null;
@@ -1844,7 +2246,10 @@ export interface components {
                 removing: number[];
                 /** @description The target replicas, followed by those being removed. */
                 replicas: number[];
+                /** @description The replicas once it has finished. */
+                target_replicas: number[];
                 topic: string;
+                topic_id: string;
             }[];
             /** @description The `cursor` of the next page; null on the last one. */
             next_cursor: string | null;
@@ -1856,13 +2261,28 @@ export interface components {
         /** @description One page of a list. */
         Page_RestorePoint: {
             items: {
+                /** @description False if it lacks the end of a partition that had no leader. Its other topics can be restored. */
+                complete: boolean;
                 /** Format: int64 */
                 id: number;
-                /** @description False if it is known to need a lost object. */
+                /** @description False if it is known to need a lost object, or is not `complete`. */
                 restorable: boolean;
                 /** Format: int64 */
                 time_ms: number;
             }[];
+            /** @description The `cursor` of the next page; null on the last one. */
+            next_cursor: string | null;
+            /** @description The number of items on all pages. */
+            total: number;
+            /** @description Why the list may be incomplete, such as a broker that did not respond. */
+            warnings: string[];
+        };
+        /** @description One page of a list. */
+        Page_StoredAcl: {
+            items: (components["schemas"]["Acl"] & {
+                /** @description Why it may not match what was meant; absent if there is no reason. */
+                warnings?: string[];
+            })[];
             /** @description The `cursor` of the next page; null on the last one. */
             next_cursor: string | null;
             /** @description The number of items on all pages. */
@@ -1959,6 +2379,8 @@ export interface components {
                  * @description Only after a password change: the Kafka connections that logged in with the user's password and stay open.
                  */
                 open_connections?: number | null;
+                /** @description Changes with the password; for `expected_revision`. */
+                revision: string;
                 /** @description The brokers whose connections `open_connections` lacks, if there are any. */
                 uncounted_brokers?: number[] | null;
             }[];
@@ -1977,6 +2399,33 @@ export interface components {
             count: number;
             /** @description Only validate the change and report its losses. */
             dry_run?: boolean;
+            /** @description Refuse the change unless the topic has this many partitions. */
+            expected_count?: number | null;
+            /** @description Refuse the change unless the topic has this id. */
+            expected_topic_id?: string | null;
+        };
+        /** @description The client traffic of a partition during the sample. Bytes are those of batches, which may be compressed. */
+        PartitionLoad: {
+            /** Format: double */
+            bytes_in_per_second: number;
+            /** Format: double */
+            bytes_out_per_second: number;
+            /** Format: int32 */
+            leader: number | null;
+            /** Format: int32 */
+            partition: number;
+            /** Format: double */
+            records_in_per_second: number;
+            topic: string;
+        };
+        /** @description The load of one partition. */
+        PartitionSample: {
+            keys: components["schemas"]["KeySample"] | null;
+            /** @description By their bytes per second. */
+            producers: components["schemas"]["ProducerLoad"][];
+            traffic: components["schemas"]["PartitionLoad"] | null;
+            /** @description Why a part is missing. */
+            warnings: string[];
         };
         /** @description One partition. Offsets and size are null while it has no available leader. */
         PartitionSummary: {
@@ -2009,11 +2458,15 @@ export interface components {
             size_bytes: number | null;
             /** Format: int64 */
             start_offset: number | null;
+            /** @description The replicas once a reassignment in progress has finished. Null without one. */
+            target_replicas: number[] | null;
         };
         /** @description A new password. */
         Password: {
             /** @description Whether to end the Kafka connections that logged in with the user's password, on every broker. */
             disconnect?: boolean;
+            /** @description Refuse the change unless the user has this `revision`. An empty one stands for a user that does not exist. */
+            expected_revision?: string | null;
             /** @description 1 to 1,024 bytes, without NUL. */
             password: string;
         };
@@ -2060,19 +2513,32 @@ export interface components {
         };
         /** @description A topic as a restore point has it. */
         PointTopic: {
+            /** @description Whether the cluster no longer has the topic with this id. */
+            deleted: boolean;
             /** @description Whether the cluster has a topic of this name now, so that a restore needs another. */
             exists: boolean;
+            /** @description The id that the topic had. */
+            id: string;
             name: string;
             partitions: number;
+            /**
+             * Format: int64
+             * @description The newest of the selected points that has it, and the time of that point.
+             */
+            point_id: number;
+            /** Format: int64 */
+            time_ms: number;
         };
         /** @description The topics of a restore point. */
         PointTopics: {
+            /** @description False if `with_earlier` has stopped after about 2,000 points. Continue with an earlier `time_ms`. */
+            complete: boolean;
             /**
              * Format: int64
              * @description The time of the point.
              */
             time_ms: number;
-            /** @description By name. */
+            /** @description By name, and then the newest first. */
             topics: components["schemas"]["PointTopic"][];
         };
         /** @description The result of each record, in the order of the request. */
@@ -2087,17 +2553,50 @@ export interface components {
             /** Format: int32 */
             partition: number | null;
         };
+        /** @description What one client wrote to a partition during the sample. */
+        ProducerLoad: {
+            /** Format: double */
+            bytes_per_second: number;
+            client_id: string;
+            host: string;
+            principal: string;
+            /** Format: double */
+            records_per_second: number;
+        };
         /** @description The quotas of one entity. */
         Quota: {
             /** @description Names by type: `user`, `client-id`, both, or `ip`. Null is the default of its type. */
             entity: {
                 [key: string]: string | null;
             };
-            /** @description By Kafka's names, such as `producer_byte_rate`. In a change, null removes a limit, and those that are left out stay. */
+            /** @description By Kafka's names, such as `producer_byte_rate`. */
             limits: {
                 [key: string]: number | null;
             };
+            /** @description Why it may not apply to whom it was meant for; absent if there is no reason. */
+            warnings?: string[];
         };
+        /** @description A change of one entity's quotas. */
+        QuotaChange: {
+            /** @description Only validate the change, and respond with its limits as numbers and its warnings. */
+            dry_run?: boolean;
+            /** @description As in `Quota`. */
+            entity: {
+                [key: string]: string | null;
+            };
+            /** @description Refuse the change unless these limits have these values now. Null is no limit. */
+            expected_limits?: {
+                [key: string]: number | null;
+            };
+            /** @description Null removes a limit, and those that are left out stay. */
+            limits: {
+                [key: string]: components["schemas"]["QuotaLimit"];
+            };
+            /** @description Ignored, so that a listed quota can be sent back. */
+            warnings?: string[] | null;
+        };
+        /** @description A number, text, or null to remove the limit. A byte rate may have a unit, as in `10MB`. */
+        QuotaLimit: number | string | null;
         /** @description A partition whose replicas are moving. */
         Reassignment: {
             adding: number[];
@@ -2111,7 +2610,10 @@ export interface components {
             removing: number[];
             /** @description The target replicas, followed by those being removed. */
             replicas: number[];
+            /** @description The replicas once it has finished. */
+            target_replicas: number[];
             topic: string;
+            topic_id: string;
         };
         /** @description Records of one topic that a change would delete or strand. */
         RecordLoss: {
@@ -2165,6 +2667,8 @@ export interface components {
         Redrive: {
             /** @description Counts, and changes nothing. */
             dry_run?: boolean;
+            /** @description The `scope` of a dry run. Records that have failed since then stay, and the run is refused if any of its own are gone. */
+            expected_scope?: string | null;
             /** @description The dead-letter topic; by default the group's. If it is set, parked records stay. */
             from?: string | null;
             /**
@@ -2206,6 +2710,8 @@ export interface components {
             partitions: components["schemas"]["RedrivenPartition"][];
             /** Format: int64 */
             redriven: number;
+            /** @description Names the records that were waiting, for `expected_scope`. */
+            scope: string;
             /**
              * Format: int64
              * @description Letters that were skipped because their source is gone.
@@ -2232,16 +2738,18 @@ export interface components {
         ResetTarget: "earliest" | "latest" | "offset" | "timestamp" | "shift" | "offsets";
         /** @description A consistent state of the cluster in the object store. */
         RestorePoint: {
+            /** @description False if it lacks the end of a partition that had no leader. Its other topics can be restored. */
+            complete: boolean;
             /** Format: int64 */
             id: number;
-            /** @description False if it is known to need a lost object. */
+            /** @description False if it is known to need a lost object, or is not `complete`. */
             restorable: boolean;
             /** Format: int64 */
             time_ms: number;
         };
         /** @description The restores of topics. One that is in neither list has finished. */
         Restores: {
-            /** @description The last 32. */
+            /** @description The last 32, newest first. */
             failed: components["schemas"]["FailedRestore"][];
             pending: components["schemas"]["PendingRestore"][];
         };
@@ -2283,6 +2791,8 @@ export interface components {
             first_error: string | null;
             /** Format: int64 */
             matches: number;
+            /** @description The fields that the filter names and that none of the records has, which may be misspelt. Null before the first record. */
+            missing_fields: string[] | null;
             /** Format: int64 */
             scanned_bytes: number;
             /**
@@ -2364,6 +2874,11 @@ export interface components {
              * @description The time of the point.
              */
             time_ms: number;
+        };
+        /** @description An ACL that the cluster has. */
+        StoredAcl: components["schemas"]["Acl"] & {
+            /** @description Why it may not match what was meant; absent if there is no reason. */
+            warnings?: string[];
         };
         /** @description One server-sent event. This type only describes the stream in the OpenAPI document. */
         StreamEvent: {
@@ -2464,6 +2979,74 @@ export interface components {
          * @enum {string}
          */
         TransactionState: "Empty" | "Ongoing" | "PrepareCommit" | "PrepareAbort" | "CompleteCommit" | "CompleteAbort";
+        /** @description Which records to delete. Give one of `before_offset`, `before_time`, `all` and `offsets`. */
+        Trim: {
+            /** @description All current records. */
+            all?: boolean;
+            /** Format: int64 */
+            before_offset?: number | null;
+            before_time?: components["schemas"]["IntegerOrText"] | null;
+            /** @description Changes nothing, and also reports the groups that would miss records. */
+            dry_run?: boolean;
+            /** @description Refuse the trim unless the topic has this id. */
+            expected_topic_id?: string | null;
+            /** @description An offset for each partition to trim. This applies exactly what a dry run has shown. */
+            offsets?: components["schemas"]["TrimOffset"][] | null;
+            /** @description Only these partitions. Not with `offsets`. */
+            partitions?: number[] | null;
+        };
+        /** @description Where one partition is to start. */
+        TrimOffset: {
+            /** Format: int64 */
+            before_offset: number;
+            /** Format: int32 */
+            partition: number;
+        };
+        /** @description What a trim has deleted, or would delete. */
+        Trimmed: {
+            /**
+             * Format: int64
+             * @description What `before_time` stands for.
+             */
+            before_time_ms: number | null;
+            partitions: components["schemas"]["TrimmedPartition"][];
+            topic_id: string;
+            /** @description Only after a dry run: the groups that have yet to read some of those records. */
+            unread: components["schemas"]["UnreadRecords"][];
+            /** @description Why `unread` may be incomplete. */
+            warnings: string[];
+        };
+        /** @description The trim of one partition. */
+        TrimmedPartition: {
+            /**
+             * Format: int64
+             * @description Those that are left, counted likewise.
+             */
+            kept_records: number;
+            /** Format: int64 */
+            new_start_offset: number;
+            /** Format: int32 */
+            partition: number;
+            /**
+             * Format: int64
+             * @description The offsets between these two without gaps, which includes compacted records and transaction markers.
+             */
+            records: number;
+            /**
+             * Format: int64
+             * @description The log start offset before the trim.
+             */
+            start_offset: number;
+        };
+        /** @description The records that one group would miss. */
+        UnreadRecords: {
+            group: string;
+            /**
+             * Format: int64
+             * @description Those from its committed offsets on. A share group may have finished some of them.
+             */
+            records: number;
+        };
         /** @description A user that has a password. */
         User: {
             /** @description Whether ACLs do not restrict it: it is the bootstrap user, or among the serving node's super users. */
@@ -2476,9 +3059,52 @@ export interface components {
              * @description Only after a password change: the Kafka connections that logged in with the user's password and stay open.
              */
             open_connections?: number | null;
+            /** @description Changes with the password; for `expected_revision`. */
+            revision: string;
             /** @description The brokers whose connections `open_connections` lacks, if there are any. */
             uncounted_brokers?: number[] | null;
         };
+        /** @description A verification of all restore points. */
+        Verification: {
+            /**
+             * Format: int32
+             * @description The broker that reads the objects.
+             */
+            broker: number;
+            /** @description Describes the first 20 of them. */
+            damaged: string[];
+            /**
+             * Format: int64
+             * @description The objects that are missing or damaged.
+             */
+            damaged_objects: number;
+            /** Format: int64 */
+            done_bytes: number;
+            /** Format: int64 */
+            ended_ms: number | null;
+            /** @description Why it has failed. */
+            error: string | null;
+            /** Format: int64 */
+            objects: number;
+            /**
+             * Format: int64
+             * @description The points and objects that were read; 0 until it has a result.
+             */
+            points: number;
+            /** Format: int64 */
+            started_ms: number;
+            state: components["schemas"]["VerificationState"];
+            /**
+             * Format: int64
+             * @description 0 while it is being added up.
+             */
+            total_bytes: number;
+        };
+        /**
+         * @description One that has `failed` says nothing about the backup: it was cancelled, or could not read the store.
+         * @enum {string}
+         */
+        VerificationState: "running" | "intact" | "damaged" | "failed";
     };
     responses: {
         /** @description 400 invalid_request, 401 unauthenticated, 403 forbidden or read_only, 404 not_found, 405 method_not_allowed, 409 conflict, 413 too_large, 415 unsupported_media_type, 422 invalid_record, 429 too_many_requests */
@@ -2523,7 +3149,13 @@ export type ConfigChanges = components['schemas']['ConfigChanges'];
 export type ConfigEntry = components['schemas']['ConfigEntry'];
 export type ConfigSource = components['schemas']['ConfigSource'];
 export type Configs = components['schemas']['Configs'];
+export type ConnectionLoad = components['schemas']['ConnectionLoad'];
+export type ConnectionSample = components['schemas']['ConnectionSample'];
 export type DeadLetters = components['schemas']['DeadLetters'];
+export type Delay = components['schemas']['Delay'];
+export type Erasure = components['schemas']['Erasure'];
+export type ErasureDeadline = components['schemas']['ErasureDeadline'];
+export type ErasureState = components['schemas']['ErasureState'];
 export type ErrorBody = components['schemas']['ErrorBody'];
 export type ErrorDetail = components['schemas']['ErrorDetail'];
 export type FailedRestore = components['schemas']['FailedRestore'];
@@ -2538,7 +3170,16 @@ export type HealthCheck = components['schemas']['HealthCheck'];
 export type HealthFinding = components['schemas']['HealthFinding'];
 export type HealthStatus = components['schemas']['HealthStatus'];
 export type History = components['schemas']['History'];
+export type HotPartitions = components['schemas']['HotPartitions'];
+export type IntegerOrText = components['schemas']['IntegerOrText'];
+export type KeyCopy = components['schemas']['KeyCopy'];
+export type KeyDeletion = components['schemas']['KeyDeletion'];
+export type KeyLoad = components['schemas']['KeyLoad'];
+export type KeySample = components['schemas']['KeySample'];
+export type LagCause = components['schemas']['LagCause'];
+export type LagFinding = components['schemas']['LagFinding'];
 export type LagSample = components['schemas']['LagSample'];
+export type LastVerification = components['schemas']['LastVerification'];
 export type LinkAction = components['schemas']['LinkAction'];
 export type LinkChange = components['schemas']['LinkChange'];
 export type LinkChanged = components['schemas']['LinkChanged'];
@@ -2561,18 +3202,22 @@ export type NewTopic = components['schemas']['NewTopic'];
 export type Obstacle = components['schemas']['Obstacle'];
 export type OffsetChange = components['schemas']['OffsetChange'];
 export type OffsetChanges = components['schemas']['OffsetChanges'];
+export type OffsetFile = components['schemas']['OffsetFile'];
+export type OffsetImport = components['schemas']['OffsetImport'];
 export type OffsetReset = components['schemas']['OffsetReset'];
-export type PageAcl = components['schemas']['Page_Acl'];
 export type PageBrokerSummary = components['schemas']['Page_BrokerSummary'];
 export type PageGroupSummary = components['schemas']['Page_GroupSummary'];
 export type PagePartitionSummary = components['schemas']['Page_PartitionSummary'];
 export type PageQuota = components['schemas']['Page_Quota'];
 export type PageReassignment = components['schemas']['Page_Reassignment'];
 export type PageRestorePoint = components['schemas']['Page_RestorePoint'];
+export type PageStoredAcl = components['schemas']['Page_StoredAcl'];
 export type PageTopicSummary = components['schemas']['Page_TopicSummary'];
 export type PageTransaction = components['schemas']['Page_Transaction'];
 export type PageUser = components['schemas']['Page_User'];
 export type PartitionCount = components['schemas']['PartitionCount'];
+export type PartitionLoad = components['schemas']['PartitionLoad'];
+export type PartitionSample = components['schemas']['PartitionSample'];
 export type PartitionSummary = components['schemas']['PartitionSummary'];
 export type Password = components['schemas']['Password'];
 export type Payload = components['schemas']['Payload'];
@@ -2583,7 +3228,10 @@ export type PointTopic = components['schemas']['PointTopic'];
 export type PointTopics = components['schemas']['PointTopics'];
 export type Produced = components['schemas']['Produced'];
 export type ProducedRecord = components['schemas']['ProducedRecord'];
+export type ProducerLoad = components['schemas']['ProducerLoad'];
 export type Quota = components['schemas']['Quota'];
+export type QuotaChange = components['schemas']['QuotaChange'];
+export type QuotaLimit = components['schemas']['QuotaLimit'];
 export type Reassignment = components['schemas']['Reassignment'];
 export type RecordLoss = components['schemas']['RecordLoss'];
 export type RecordView = components['schemas']['RecordView'];
@@ -2604,6 +3252,7 @@ export type Session = components['schemas']['Session'];
 export type SignOn = components['schemas']['SignOn'];
 export type SignOnCode = components['schemas']['SignOnCode'];
 export type StartedRestore = components['schemas']['StartedRestore'];
+export type StoredAcl = components['schemas']['StoredAcl'];
 export type StreamEvent = components['schemas']['StreamEvent'];
 export type StreamWarning = components['schemas']['StreamWarning'];
 export type TopicMirror = components['schemas']['TopicMirror'];
@@ -2612,7 +3261,14 @@ export type TopicSpace = components['schemas']['TopicSpace'];
 export type TopicSummary = components['schemas']['TopicSummary'];
 export type Transaction = components['schemas']['Transaction'];
 export type TransactionState = components['schemas']['TransactionState'];
+export type Trim = components['schemas']['Trim'];
+export type TrimOffset = components['schemas']['TrimOffset'];
+export type Trimmed = components['schemas']['Trimmed'];
+export type TrimmedPartition = components['schemas']['TrimmedPartition'];
+export type UnreadRecords = components['schemas']['UnreadRecords'];
 export type User = components['schemas']['User'];
+export type Verification = components['schemas']['Verification'];
+export type VerificationState = components['schemas']['VerificationState'];
 export type ResponseClientError = components['responses']['ClientError'];
 export type ResponseServerError = components['responses']['ServerError'];
 export type $defs = Record<string, never>;
@@ -2624,6 +3280,8 @@ export interface operations {
                 q?: string;
                 /** @description Only ACLs of exactly this principal. */
                 principal?: string;
+                /** @description Only ACLs that apply to this principal: its own, and those of its type's wildcard, such as `User:*`. */
+                applies_to?: string;
                 /** @description The most items to return. */
                 limit?: number;
                 /** @description The `next_cursor` of the previous page. */
@@ -2641,7 +3299,7 @@ export interface operations {
                     [name: string]: unknown;
                 };
                 content: {
-                    "application/json": components["schemas"]["Page_Acl"];
+                    "application/json": components["schemas"]["Page_StoredAcl"];
                 };
             };
             "4XX": components["responses"]["ClientError"];
@@ -2667,7 +3325,7 @@ export interface operations {
                     [name: string]: unknown;
                 };
                 content: {
-                    "application/json": components["schemas"]["Acl"];
+                    "application/json": components["schemas"]["StoredAcl"];
                 };
             };
             "4XX": components["responses"]["ClientError"];
@@ -2977,6 +3635,8 @@ export interface operations {
             query?: {
                 /** @description Selects the newest point at or before this time. By default, the newest point. */
                 time_ms?: number;
+                /** @description Also lists the topics that only earlier points have. */
+                with_earlier?: boolean;
             };
             header?: never;
             path?: never;
@@ -2992,6 +3652,70 @@ export interface operations {
                 content: {
                     "application/json": components["schemas"]["PointTopics"];
                 };
+            };
+            "4XX": components["responses"]["ClientError"];
+            "5XX": components["responses"]["ServerError"];
+        };
+    };
+    get_backup_verification: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description Its progress or result */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["LastVerification"];
+                };
+            };
+            "4XX": components["responses"]["ClientError"];
+            "5XX": components["responses"]["ServerError"];
+        };
+    };
+    verify_backup: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The verification has begun */
+            202: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Verification"];
+                };
+            };
+            "4XX": components["responses"]["ClientError"];
+            "5XX": components["responses"]["ServerError"];
+        };
+    };
+    cancel_backup_verification: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description It stops, if one was running */
+            204: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
             };
             "4XX": components["responses"]["ClientError"];
             "5XX": components["responses"]["ServerError"];
@@ -3139,7 +3863,10 @@ export interface operations {
     };
     delete_link: {
         parameters: {
-            query?: never;
+            query?: {
+                /** @description The link's `identity` as the caller has seen it. If it has changed, the request gets 409. */
+                identity?: string;
+            };
             header?: never;
             path: {
                 name: string;
@@ -3220,7 +3947,7 @@ export interface operations {
                 /** @description Only groups that consume this topic or have offsets for it. `lag` is then that in this topic. */
                 topic?: string;
                 /** @description The sort key; `name` by default. Unknown lag sorts last. */
-                sort?: "name" | "lag" | "members";
+                sort?: "name" | "lag" | "lag_seconds" | "members";
                 /** @description `asc` by default. */
                 order?: "asc" | "desc";
                 /** @description The most items to return. */
@@ -3274,7 +4001,10 @@ export interface operations {
     };
     delete_group: {
         parameters: {
-            query?: never;
+            query?: {
+                /** @description Refuse the deletion unless the group has this `revision`. */
+                expected_revision?: string;
+            };
             header?: never;
             path: {
                 /** @description The group id */
@@ -3372,6 +4102,60 @@ export interface operations {
             "5XX": components["responses"]["ServerError"];
         };
     };
+    export_offsets: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /** @description The group id */
+                group: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description Lines of `TOPIC,PARTITION,OFFSET` */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "text/csv": string;
+                };
+            };
+            "4XX": components["responses"]["ClientError"];
+            "5XX": components["responses"]["ServerError"];
+        };
+    };
+    import_offsets: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /** @description The group id */
+                group: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["OffsetFile"];
+            };
+        };
+        responses: {
+            /** @description The changes */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["OffsetImport"];
+                };
+            };
+            "4XX": components["responses"]["ClientError"];
+            "5XX": components["responses"]["ServerError"];
+        };
+    };
     preview_offsets: {
         parameters: {
             query?: never;
@@ -3453,6 +4237,96 @@ export interface operations {
                 };
                 content: {
                     "application/json": components["schemas"]["Redriven"];
+                };
+            };
+            "4XX": components["responses"]["ClientError"];
+            "5XX": components["responses"]["ServerError"];
+        };
+    };
+    sample_connections: {
+        parameters: {
+            query?: {
+                /** @description How long the brokers observe their clients. */
+                duration_ms?: number;
+                /** @description The most rows in a list. */
+                limit?: number;
+                /** @description Only connections whose principal, client id, software or address contains this, ignoring case. */
+                q?: string;
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The sample */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ConnectionSample"];
+                };
+            };
+            "4XX": components["responses"]["ClientError"];
+            "5XX": components["responses"]["ServerError"];
+        };
+    };
+    sample_partitions: {
+        parameters: {
+            query?: {
+                /** @description How long the brokers observe their clients. */
+                duration_ms?: number;
+                /** @description The most rows in a list. */
+                limit?: number;
+                /** @description Only the partitions of this topic. */
+                topic?: string;
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The sample */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["HotPartitions"];
+                };
+            };
+            "4XX": components["responses"]["ClientError"];
+            "5XX": components["responses"]["ServerError"];
+        };
+    };
+    sample_partition: {
+        parameters: {
+            query?: {
+                /** @description How long the brokers observe their clients. */
+                duration_ms?: number;
+                /** @description The most rows in a list. */
+                limit?: number;
+            };
+            header?: never;
+            path: {
+                /** @description The topic's name */
+                topic: string;
+                /** @description The partition's number */
+                partition: number;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The sample */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["PartitionSample"];
                 };
             };
             "4XX": components["responses"]["ClientError"];
@@ -3544,10 +4418,19 @@ export interface operations {
         };
         requestBody: {
             content: {
-                "application/json": components["schemas"]["Quota"];
+                "application/json": components["schemas"]["QuotaChange"];
             };
         };
         responses: {
+            /** @description What a dry run would set */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Quota"];
+                };
+            };
             /** @description The quotas are changed */
             204: {
                 headers: {
@@ -3615,7 +4498,12 @@ export interface operations {
     };
     cancel_reassignment: {
         parameters: {
-            query?: never;
+            query?: {
+                /** @description Refuse the cancellation unless the topic has this id. */
+                expected_topic_id?: string;
+                /** @description Refuse the cancellation unless these are the `target_replicas`, separated by commas. */
+                expected_replicas?: string;
+            };
             header?: never;
             path: {
                 topic: string;
@@ -3864,7 +4752,10 @@ export interface operations {
     };
     delete_topic: {
         parameters: {
-            query?: never;
+            query?: {
+                /** @description Refuse the deletion unless the topic has this id. */
+                expected_topic_id?: string;
+            };
             header?: never;
             path: {
                 topic: string;
@@ -3936,16 +4827,49 @@ export interface operations {
             "5XX": components["responses"]["ServerError"];
         };
     };
-    read_key_history: {
+    preview_key_deletion: {
         parameters: {
             query?: {
-                /** @description The exact key, as text. */
+                /** @description The key, as text. A JSON object or array is also found in the spacings that serializers write. */
                 key?: string;
                 /** @description The exact key, in Base64. */
                 key_base64?: string;
                 /** @description Encodes `key` with the schema of this subject. The key is JSON then, but a string needs no quotes. */
                 key_schema?: string;
-                /** @description The version of `key_schema`. The default is the latest. */
+                /** @description The version of `key_schema`. By default, the last 100 are tried. */
+                key_schema_version?: number;
+            };
+            header?: never;
+            path: {
+                topic: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description What a deletion would do */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["KeyDeletion"];
+                };
+            };
+            "4XX": components["responses"]["ClientError"];
+            "5XX": components["responses"]["ServerError"];
+        };
+    };
+    read_key_history: {
+        parameters: {
+            query?: {
+                /** @description The key, as text. A JSON object or array is also found in the spacings that serializers write. */
+                key?: string;
+                /** @description The exact key, in Base64. */
+                key_base64?: string;
+                /** @description Encodes `key` with the schema of this subject. The key is JSON then, but a string needs no quotes. */
+                key_schema?: string;
+                /** @description The version of `key_schema`. By default, the last 100 are tried. */
                 key_schema_version?: number;
                 /** @description The most records to return. The default is 100. */
                 limit?: number;
@@ -3971,6 +4895,41 @@ export interface operations {
                 };
                 content: {
                     "application/json": components["schemas"]["History"];
+                };
+            };
+            "4XX": components["responses"]["ClientError"];
+            "5XX": components["responses"]["ServerError"];
+        };
+    };
+    delete_key: {
+        parameters: {
+            query?: {
+                /** @description The key, as text. A JSON object or array is also found in the spacings that serializers write. */
+                key?: string;
+                /** @description The exact key, in Base64. */
+                key_base64?: string;
+                /** @description Encodes `key` with the schema of this subject. The key is JSON then, but a string needs no quotes. */
+                key_schema?: string;
+                /** @description The version of `key_schema`. By default, the last 100 are tried. */
+                key_schema_version?: number;
+                /** @description Refuses with 409 if the topic has another id, because it was deleted and created again. */
+                topic_id?: string;
+            };
+            header?: never;
+            path: {
+                topic: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The tombstones are written */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["KeyDeletion"];
                 };
             };
             "4XX": components["responses"]["ClientError"];
@@ -4039,7 +4998,10 @@ export interface operations {
             query?: {
                 /** @description Starts at this offset in each partition. */
                 offset?: number;
-                /** @description Starts at the first record with this timestamp or a later one: Unix milliseconds, or RFC 3339. */
+                /**
+                 * @description Starts at the first record with this timestamp or a later one: Unix milliseconds, or RFC 3339. A tail or a search also
+                 *     leaves out the earlier timestamps after it.
+                 */
                 timestamp?: string;
                 /** @description Starts at one end of each partition. */
                 from?: "earliest" | "latest";
@@ -4113,7 +5075,10 @@ export interface operations {
             query?: {
                 /** @description Starts at this offset in each partition. */
                 offset?: number;
-                /** @description Starts at the first record with this timestamp or a later one: Unix milliseconds, or RFC 3339. */
+                /**
+                 * @description Starts at the first record with this timestamp or a later one: Unix milliseconds, or RFC 3339. A tail or a search also
+                 *     leaves out the earlier timestamps after it.
+                 */
                 timestamp?: string;
                 /** @description Starts at one end of each partition. */
                 from?: "earliest" | "latest";
@@ -4123,15 +5088,18 @@ export interface operations {
                 isolation?: "read_committed" | "read_uncommitted";
                 /** @description A CEL expression over `key`, `value`, `key_text`, `value_text`, `headers`, `timestamp`, `timestamp_ms`, `partition` and `offset`. */
                 where?: string;
-                /** @description The exact key, as text. */
+                /** @description The key, as text. A JSON object or array is also found in the spacings that serializers write. */
                 key?: string;
                 /** @description The exact key, in Base64. */
                 key_base64?: string;
                 /** @description Encodes `key` with the schema of this subject. The key is JSON then, but a string needs no quotes. */
                 key_schema?: string;
-                /** @description The version of `key_schema`. The default is the latest. */
+                /** @description The version of `key_schema`. By default, the last 100 are tried. */
                 key_schema_version?: number;
-                /** @description Ends each partition before its first record with this timestamp or a later one: Unix milliseconds, or RFC 3339. */
+                /**
+                 * @description Leaves out the records with this timestamp or a later one: Unix milliseconds, or RFC 3339. Timestamps need not ascend, so
+                 *     the search still reads each partition to its end.
+                 */
                 until?: string;
                 /** @description Ends after this many matches. */
                 limit?: number;
@@ -4175,7 +5143,10 @@ export interface operations {
             query?: {
                 /** @description Starts at this offset in each partition. */
                 offset?: number;
-                /** @description Starts at the first record with this timestamp or a later one: Unix milliseconds, or RFC 3339. */
+                /**
+                 * @description Starts at the first record with this timestamp or a later one: Unix milliseconds, or RFC 3339. A tail or a search also
+                 *     leaves out the earlier timestamps after it.
+                 */
                 timestamp?: string;
                 /** @description Starts at one end of each partition. */
                 from?: "earliest" | "latest";
@@ -4210,6 +5181,34 @@ export interface operations {
                 };
                 content: {
                     "text/event-stream": components["schemas"]["StreamEvent"];
+                };
+            };
+            "4XX": components["responses"]["ClientError"];
+            "5XX": components["responses"]["ServerError"];
+        };
+    };
+    trim_topic: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                topic: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["Trim"];
+            };
+        };
+        responses: {
+            /** @description What was deleted, or would be */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Trimmed"];
                 };
             };
             "4XX": components["responses"]["ClientError"];
@@ -4274,7 +5273,14 @@ export interface operations {
     };
     abort_transaction: {
         parameters: {
-            query?: never;
+            query?: {
+                /** @description Refuse the abort unless the transaction has this `producer_id`. */
+                expected_producer_id?: number;
+                /** @description Likewise for `producer_epoch`. */
+                expected_producer_epoch?: number;
+                /** @description Likewise for `start_time_ms`, which tells apart the transactions of one epoch. */
+                expected_start_time_ms?: number;
+            };
             header?: never;
             path: {
                 /** @description The transactional id */
@@ -4355,7 +5361,10 @@ export interface operations {
     };
     delete_user: {
         parameters: {
-            query?: never;
+            query?: {
+                /** @description Refuse the deletion unless the user has this `revision`. */
+                expected_revision?: string;
+            };
             header?: never;
             path: {
                 /** @description The user name, without `User:` */

@@ -1,7 +1,7 @@
 // The topics that can be restored, to choose from.
 import type { UseQueryResult } from '@tanstack/react-query';
 import type { PointTopic, PointTopics } from '../../api/types';
-import { Badge, Visible } from '../../components';
+import { Badge, Prose } from '../../components';
 import { formatNumber, formatTime, plural, sentence } from '../../lib/format';
 import './backups.css';
 
@@ -19,7 +19,7 @@ export function PointTopicList({ query: { data, error }, text, chosen, onChoose 
   if (error) {
     return (
       <p className="hint text-warning" role="status">
-        The topics cannot be listed. <Visible text={sentence(error.message)} />
+        The topics cannot be listed. <Prose text={sentence(error.message)} />
       </p>
     );
   }

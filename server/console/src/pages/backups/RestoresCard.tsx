@@ -14,6 +14,7 @@ import {
   Name,
   Notices,
   Table,
+  Prose,
   Visible,
   type Column,
 } from '../../components';
@@ -40,7 +41,7 @@ const FAILED_COLUMNS: Column<FailedRestore>[] = [
   { header: 'Topic', cell: (row) => <Name text={row.name ?? NONE} /> },
   { header: 'Started', optional: true, cell: (row) => formatTime(row.started_ms) },
   { header: 'Point', optional: true, cell: (row) => formatTime(row.time_ms, true) },
-  { header: 'Reason', cell: (row) => <Visible text={sentence(row.reason)} /> },
+  { header: 'Reason', cell: (row) => <Prose text={sentence(row.reason)} /> },
 ];
 
 function Outcome({ restore, restores }: { restore: StartedRestore; restores: Restores }) {

@@ -7,7 +7,7 @@ import { currentData, useApi } from '../../api/hooks';
 import { useAllows, type Need } from '../../api/permissions';
 import { useSession } from '../../api/session';
 import type { DeadLetters, Redriven } from '../../api/types';
-import { Alert, Card, GuardedButton, Loaded, Name, Visible, Warnings } from '../../components';
+import { Alert, Card, GuardedButton, Loaded, Name, Prose, Warnings } from '../../components';
 import { formatNumber, plural, sentence } from '../../lib/format';
 import { links } from '../../lib/url';
 import { RedriveDialog } from './RedriveDialog';
@@ -36,7 +36,7 @@ function Destination({ group, letters }: { group: string; letters: DeadLetters }
       {letters.obstacles.map(({ records, reason, remedy }) => (
         <Alert key={remedy} tone="warning">
           <b>{plural(records, 'dead letter')} waiting.</b>{' '}
-          <Visible text={`${sentence(reason)}. Remedy: ${remedy}`} />
+          <Prose text={`${sentence(reason)}. Remedy: ${remedy}`} />
         </Alert>
       ))}
     </div>

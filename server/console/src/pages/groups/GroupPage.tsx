@@ -35,11 +35,11 @@ import './groups.css';
 function WaitingLetters({ offsets }: Pick<Group, 'offsets'>) {
   const waiting = offsets.reduce((sum, row) => sum + (row.waiting_dead_letters ?? 0), 0);
   return (
-      <Stat
-        label="Waiting dead letters"
-        value={formatNumber(waiting)}
-        tone={waiting > 0 ? 'warning' : undefined}
-      />
+    <Stat
+      label="Waiting dead letters"
+      value={formatNumber(waiting)}
+      tone={waiting > 0 ? 'warning' : undefined}
+    />
   );
 }
 
@@ -66,7 +66,10 @@ function GroupDetails({ group }: { group: Group }) {
         <Stat
           label={isShare ? 'Oldest record' : 'Lag in time'}
           value={formatSeconds(group.lag_seconds)}
-          hint={group.commit_age_seconds !== null && `Last commit ${formatSeconds(group.commit_age_seconds)} ago`}
+          hint={
+            group.commit_age_seconds !== null &&
+            `Last commit ${formatSeconds(group.commit_age_seconds)} ago`
+          }
         />
         {isShare && <WaitingLetters offsets={offsets} />}
         <Stat label="Members" value={formatNumber(members.length)} />

@@ -66,7 +66,9 @@ interface Props {
 }
 
 export function GroupTable({ title, params, empty }: Props) {
-  const paged = usePaged<GroupSummary>('/groups', params, { sorts: ['name', 'lag', 'lag_seconds', 'members'] });
+  const paged = usePaged<GroupSummary>('/groups', params, {
+    sorts: ['name', 'lag', 'lag_seconds', 'members'],
+  });
   return (
     <Card title={title} flush>
       <PagedTable

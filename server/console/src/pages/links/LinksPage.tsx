@@ -16,6 +16,7 @@ import {
   PageHeader,
   Stat,
   Stats,
+  Prose,
   Visible,
   type Column,
   type Tone,
@@ -61,7 +62,7 @@ const COLUMNS: Column<MirrorTopic>[] = [
     cell: (row) => formatNumber(row.lag_records),
   },
   { header: 'Behind by', numeric: true, optional: true, cell: (row) => formatDuration(row.lag_ms) },
-  { header: 'Problem', cell: (row) => <Visible text={sentence(row.problem ?? '')} /> },
+  { header: 'Problem', cell: (row) => <Prose text={sentence(row.problem ?? '')} /> },
 ];
 
 /** How old this cluster's copy of each part is. */

@@ -2,7 +2,7 @@
 import { useState } from 'react';
 import { ApiError } from '../../api/client';
 import type { LinkFinding } from '../../api/types';
-import { Alert, Checkbox, Visible } from '../../components';
+import { Alert, Checkbox, Prose } from '../../components';
 import { plural, sentence } from '../../lib/format';
 import { escapeHidden } from '../../lib/hidden';
 import { describeFinding } from './NotProtected';
@@ -23,7 +23,7 @@ export function useObstacles() {
     });
   const list = obstacles.map((it, index) => (
     <Alert key={index} tone="warning">
-      <Visible text={sentence(describeFinding(it))} />
+      <Prose text={sentence(describeFinding(it))} />
       {it.waiver !== null && (
         <Checkbox
           label={`Waive ${escapeHidden(it.waiver)}`}

@@ -1,7 +1,7 @@
 // The verdict of `jangbu cluster health`, with the reason and remedy of each finding.
 import { currentData, useApi } from '../../api/hooks';
 import type { Health, HealthFinding, HealthStatus } from '../../api/types';
-import { Badge, Card, Icon, Loaded, type IconName, type Tone } from '../../components';
+import { Badge, Card, Icon, Loaded, Prose, type IconName, type Tone } from '../../components';
 import { formatLabel, formatNumber, plural, sentence } from '../../lib/format';
 import './health.css';
 
@@ -15,13 +15,6 @@ const LOOKS: Record<HealthStatus, { title: string; tone: Tone; icon: IconName }>
 
 const ORDER: HealthStatus[] = ['critical', 'warning', 'notice', 'unknown'];
 
-/** Sets the `commands` in a message as code. */
-function Message({ text }: { text: string }) {
-  return sentence(text)
-    .split('`')
-    .map((part, at) => (at % 2 ? <code key={at}>{part}</code> : part));
-}
-
 function Finding({ check, finding }: { check: string; finding: HealthFinding }) {
   const { status, partitions, remedy } = finding;
   const more = finding.partition_count - partitions.length;
@@ -30,7 +23,8 @@ function Finding({ check, finding }: { check: string; finding: HealthFinding }) 
       <Badge tone={status === 'notice' ? 'info' : LOOKS[status].tone}>{formatLabel(status)}</Badge>
       <div>
         <p>
-          <b>{formatLabel(check.replace('under_', 'under-'))}.</b> <Message text={finding.reason} />
+          <b>{formatLabel(check.replace('under_', 'under-'))}.</b>{' '}
+          <Prose text={sentence(finding.reason)} />
         </p>
         {partitions.length > 0 && (
           <p className="muted mono">
@@ -40,7 +34,7 @@ function Finding({ check, finding }: { check: string; finding: HealthFinding }) 
         )}
         {remedy && (
           <p className="muted">
-            <Message text={remedy} />
+            <Prose text={sentence(remedy)} />
           </p>
         )}
       </div>

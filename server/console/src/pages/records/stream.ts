@@ -1,7 +1,7 @@
 // A tail or a search that can be stopped and resumed, and that reconnects after a failure of the node.
 import { useEffect, useState, useSyncExternalStore } from 'react';
 import { ApiError, parseError, send } from '../../api/client';
-import type { RecordView, SearchEnd, SearchProgress } from '../../api/types';
+import type { RecordView, SearchEnd, SearchProgress, StreamWarning } from '../../api/types';
 import { parseRecords } from './api';
 import { readEvents, type ServerEvent } from './sse';
 
@@ -157,7 +157,7 @@ export class RecordStream {
       this.offsets.set(record.partition, record.offset);
       arrived.push(record);
     } else if (event.name === 'warning') {
-      const { message } = JSON.parse(event.data) as { message: string };
+      const { message } = JSON.parse(event.data) as StreamWarning;
       const warnings = [...new Set([...this.state.warnings, message])].slice(-WARNINGS_MAX);
       this.state = { ...this.state, warnings };
     } else if (event.name === 'progress' || event.name === 'end') {

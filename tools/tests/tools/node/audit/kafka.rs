@@ -12,7 +12,7 @@ use crate::requests::{self, exchange, request, text};
 /// The APIs that only read.
 const READS: &[i16] = &[
     1, 2, 9, 10, 15, 16, 17, 18, 23, 29, 32, 35, 36, 46, 48, 50, 55, 60, 61, 65, 66, 69, 74, 75,
-    77, 89, 90, 10_000, 10_001,
+    77, 89, 90, 10_000, 10_001, 10_007,
 ];
 /// Those with which applications produce and consume: records, transactions, membership and acknowledgements.
 const TRAFFIC: &[i16] = &[0, 11, 12, 14, 22, 24, 25, 26, 28, 68, 76, 78, 79, 88];

@@ -93,8 +93,9 @@ impl Walk {
         self.change("redrive", "POST /groups/{group=g}/redrive", json!({ "from": "t" }));
         self.site.node.ok_with(&["produce", "u", "-K:"], "k:v\n");
         self.change("delete_key", "DELETE /topics/{topic=u}/key?key=k", Value::Null);
-        self.site.node.ok_with(&["produce", "u"], "a\n");
-        self.change("delete_records", "POST /topics/{topic=u}/trim", json!({ "all": true }));
+        // The partition's leader audits a trim.
+        self.site.node.ok_with(&["produce", "t"], "a\n");
+        self.change("delete_records", "POST /topics/{topic=t}/trim", json!({ "all": true }));
         self.change("delete_topic", "DELETE /topics/{topic=u}", Value::Null);
         self.change(
             "reset_offsets",
