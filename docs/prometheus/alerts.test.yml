@@ -281,7 +281,7 @@ tests:
   - name: JangbuConsumerGroupExpiring
     interval: 1m
     input_series:
-      - { series: 'jangbu_consumer_group_expiring_partitions{job="jangbu", group="ok"}', values: '0+0x27 1+0x3 0+0x28' }
+      - { series: 'jangbu_consumer_group_expiring_partitions{job="jangbu", group="ok"}', values: '0+0x29 1 0+0x29' }
       - { series: 'jangbu_consumer_group_expiring_partitions{job="jangbu", group="bad"}', values: '2+0x60' }
     promql_expr_test:
       - expr: count by (group) (ALERTS{alertname="JangbuConsumerGroupExpiring", alertstate="firing"})

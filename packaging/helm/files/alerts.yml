@@ -221,7 +221,7 @@ groups:
           description: "jangbu topic hot shows the producers and keys of a partition. Add consumers, or slow the producer."
       - alert: JangbuConsumerGroupExpiring
         expr: max by (job, group, topic) (jangbu_consumer_group_expiring_partitions) > 0
-        for: 5m
+        for: 1m
         labels:
           severity: critical
         annotations:

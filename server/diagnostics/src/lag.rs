@@ -44,7 +44,7 @@ pub enum Next {
     Record {
         offset: i64,
         timestamp_ms: Option<i64>,
-        /// It is at or above the last stable offset.
+        /// The last stable offset lies between the position and it.
         is_unstable: bool,
         /// The log from it on exceeds the [`expiry_threshold`] of `retention.bytes`.
         is_near_size_limit: bool,

@@ -102,7 +102,7 @@ pub struct ConnectionLoad {
     pub errors: u64,
     #[schema(required)]
     pub last_error: Option<String>,
-    /// How long quotas have delayed it.
+    /// The delays that quotas have imposed on it, including one that is not over.
     pub throttled_seconds: f64,
 }
 

@@ -39,7 +39,9 @@ async fn sample(args: &SampleArgs, subject: Subject, json: bool) -> anyhow::Resu
     let load = Load::merge(reports, args.limit);
     let failures =
         failures.iter().map(|(id, error)| format!("broker {} is missing: {error}", id.0));
-    for text in failures.chain(load.warnings.iter().cloned()) {
+    let dead =
+        brokers.iter().filter(|it| !it.alive).map(|it| format!("broker {} is down", it.id.0));
+    for text in dead.chain(failures).chain(load.warnings.iter().cloned()) {
         incomplete::report(&output::visible(&text), json);
     }
     Ok(load)

@@ -104,7 +104,7 @@ pub struct ConsumeArgs {
     #[arg(long, value_name = "TIME", conflicts_with_all = ["follow", "group", "last"])]
     #[arg(value_parser = crate::values::time, allow_hyphen_values = true)]
     until: Option<Timestamp>,
-    /// Stop before this offset in each partition. Without a start or a group, read from the earliest offset
+    /// Stop before this offset in each partition. Without a start or a committed offset, read from the earliest offset
     #[arg(long, value_name = "OFFSET", conflicts_with_all = ["follow", "share"])]
     #[arg(value_parser = clap::value_parser!(i64).range(0..))]
     until_offset: Option<i64>,

@@ -112,7 +112,9 @@ pub fn delete<'a>(
             }
         }
         let facts = facts::gather(client, request, &topic, &partitions, health.await).await;
-        Ok(Outcome { partitions, erasure: verdict::verdict(&facts) })
+        let erasure = verdict::verdict(&facts);
+        let erasure = if found.is_empty() { erasure.of_absent_key() } else { erasure };
+        Ok(Outcome { partitions, erasure })
     })
 }
 

@@ -91,6 +91,15 @@ async fn a_groups_lag_has_its_age_and_its_cause_in_every_interface() {
         metrics.lines().find_map(|line| line.strip_prefix(&series)).unwrap().parse().unwrap()
     };
     assert_eq!([(value("lag_seconds") / 3600.0).floor(), value("expiring_partitions")], [9.0, 1.0]);
+
+    producer.send_to("t", Some(4), record(0)).await.unwrap().await.unwrap();
+    cluster.ok(&["group", "reset", "uncommitted", "--topic", "t:4", "--to-offset", "1"]);
+    let beyond = &api(&cluster, 0, "/groups/uncommitted")["offsets"][4];
+    assert_eq!(
+        (&beyond["lag"], causes(beyond)),
+        (&json!(1), vec![]),
+        "it has passed the transaction"
+    );
 }
 
 #[test]
@@ -168,7 +177,7 @@ fn check_load(cluster: &Cluster) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_load_leads_to_a_partition_a_producer_and_a_key() {
-    let cluster = Cluster::start(3, &[]);
+    let mut cluster = Cluster::start(3, &[]);
     cluster.ok(&["topic", "create", "t", "-p", "3", "-r", "3"]);
     let (noisy, quiet) = (connect(&cluster, "noisy").await, connect(&cluster, "quiet").await);
     let stopped = std::sync::Arc::new(AtomicBool::new(false));
@@ -191,4 +200,11 @@ async fn the_load_leads_to_a_partition_a_producer_and_a_key() {
         let error = String::from_utf8_lossy(&refused.stderr);
         assert!(!refused.status.success() && error.contains(message), "{error}");
     }
+
+    cluster.kill(2);
+    until("the broker is down", || {
+        let partial = cluster.run(&["cluster", "connections", "--duration", "100ms"]);
+        assert!(!partial.status.success());
+        String::from_utf8_lossy(&partial.stderr).contains("broker 3 is down").then_some(())
+    });
 }

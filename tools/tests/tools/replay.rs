@@ -106,6 +106,7 @@ fn a_range_has_exactly_its_records_or_is_refused() {
         ("--until-offset 4 --last 2", "31 29"),
         ("--until-offset 100 --offset 6", "5"),
         ("--until-offset 3 --where value>1", "2 31"),
+        ("--group new --until-offset 2", "0 2"),
         ("--group g --from-beginning --until-offset 2", "0 2"),
         ("--group g", "31 29 1 30 5"),
     ] {

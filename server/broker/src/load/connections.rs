@@ -18,6 +18,9 @@ use kafka_protocol::ResponseError;
 use tokio::time::Instant;
 
 const CLOSED_MAX: usize = 10_000;
+/// The steps of every rebalance, which are no errors.
+const JOINING: [ResponseError; 2] =
+    [ResponseError::MemberIdRequired, ResponseError::RebalanceInProgress];
 
 /// The counters of one connection.
 #[derive(Debug, Default)]
@@ -47,7 +50,8 @@ impl ConnectionStats {
     /// Counts a response, and the time by which it extends the throttling of the connection.
     pub fn responded(&self, bytes: usize, errors: &[i16], throttled: Duration) {
         self.bytes_out.add(bytes as u64);
-        if let Some(code) = errors.first() {
+        if let Some(code) = errors.iter().find(|code| !JOINING.iter().any(|it| it.code() == **code))
+        {
             self.errors.add(1);
             self.last_error.store(*code, Ordering::Relaxed);
         }

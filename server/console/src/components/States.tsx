@@ -47,6 +47,7 @@ export function Empty({ title, icon = 'inbox', action, children }: EmptyProps) {
 }
 
 function describe(status: number | undefined): [string, IconName] {
+  if (status === 400) return ['Invalid input', 'error'];
   if (status === 403) return ['Not authorized', 'lock'];
   if (status === 404) return ['Not found', 'search'];
   if (status === 0 || status === 503) return ['Unavailable', 'warning'];
@@ -55,7 +56,7 @@ function describe(status: number | undefined): [string, IconName] {
 
 export function ErrorState({ error, onRetry }: { error: unknown; onRetry?: () => void }) {
   const [title, icon] = describe(statusOf(error));
-  const retry = onRetry && (
+  const retry = onRetry && statusOf(error) !== 400 && (
     <Button icon="refresh" onClick={onRetry}>
       Retry
     </Button>

@@ -301,7 +301,12 @@ impl ConfigChanges {
         for (key, value) in &self.expected_overrides {
             let found = now.configs.iter().find(|it| it.name == *key && it.source == level);
             let found = found.and_then(|entry| entry.value.as_ref());
-            expected::check(Some(value.as_ref()), found, || format!("{key:.249} has changed"))?;
+            expected::check(Some(value.as_ref()), found, || {
+                format!(
+                    "{key:.249} has changed, and is now {:.100}",
+                    found.map_or("not set", |it| it)
+                )
+            })?;
         }
         Ok(())
     }

@@ -17,7 +17,9 @@ const REVISION_BYTES: usize = 12;
 
 /// The refusal, given what has changed.
 pub(super) fn changed(what: impl std::fmt::Display) -> ApiError {
-    ApiError::conflict(format!("{what}, so this request was not applied"))
+    ApiError::conflict(format!(
+        "{what}, so this request was not applied; review it and start again"
+    ))
 }
 
 /// # Errors

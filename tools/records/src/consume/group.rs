@@ -42,7 +42,12 @@ pub(super) async fn run(
         note_committed(client, group, &args.topic, json).await;
     }
     let ahead = if args.follow { Spans::new() } else { spans(client, args, &topic, json).await?.0 };
-    let reset = if args.from_beginning { OffsetReset::Earliest } else { OffsetReset::Auto };
+    // From the end, a group would commit past its end offset.
+    let reset = if args.from_beginning || args.end_offset().is_some() {
+        OffsetReset::Earliest
+    } else {
+        OffsetReset::Auto
+    };
     let protocol = match args.group_protocol {
         MemberProtocol::Classic => GroupProtocol::Classic,
         MemberProtocol::Consumer => GroupProtocol::Consumer,

@@ -20,7 +20,7 @@ const SLACK_MAX_MS: i64 = 600_000;
 /// A later time means that a config is unlimited.
 const FOREVER_MS: i64 = 1000 * 365 * DAY_MS;
 const ALWAYS_UNCHECKED: [&str; 3] = [
-    "other encodings of the key, such as with another schema version",
+    "other encodings of the key, such as another spacing of JSON or another schema version",
     "mirrors whose link has not read the topic since the brokers started, and other replicators",
     "topics that were restored, derived or set aside from this one, exports, disk snapshots, store/lost and former backup stores",
 ];
@@ -153,7 +153,19 @@ impl Deadline {
 
     /// The deadline of a later stage. It has none unless this one has.
     fn then(&self, next: impl FnOnce(i64) -> Self) -> Self {
-        self.by_ms.map_or_else(|| Self::without(self.state, "the values stay in the log"), next)
+        self.by_ms.map_or_else(
+            || Self::without(self.state, "it follows their removal from the log"),
+            next,
+        )
+    }
+}
+
+impl Verdict {
+    /// For a key without a value. When its tombstone was written is not known.
+    pub(super) fn of_absent_key(mut self) -> Self {
+        let note = "the key has no value now; these times count from now, so those of its deletion are earlier and still hold";
+        self.notes.insert(0, note.to_owned());
+        self
     }
 }
 

@@ -314,7 +314,7 @@ fn what_a_running_broker_takes_kafka_takes_too_but_for_groups() {
     let (groups, others): (Vec<&ConfigDef>, Vec<&ConfigDef>) =
         dynamic.partition(|def| DYNAMIC.contains(&def.name));
     assert!(others.iter().all(|def| !def.read_only));
-    assert_eq!((groups.len(), others.len()), (DYNAMIC.len(), 46));
+    assert_eq!((groups.len(), others.len()), (DYNAMIC.len(), 47));
 }
 
 #[test]

@@ -39,16 +39,16 @@ const PARTITION_COLUMNS: Column<PartitionLoad>[] = [
 
 /** A value with a second one below it. */
 const pair = (first: React.ReactNode, second: React.ReactNode) => (
-  <>
+  <div className="nowrap">
     <div>{first}</div>
     <div className="hint">{second}</div>
-  </>
+  </div>
 );
 
 const CONNECTION_COLUMNS: Column<ConnectionLoad>[] = [
   { header: 'Client', cell: (row) => pair(named(row.client_id), named(row.software)) },
   { header: 'Principal', cell: (row) => pair(named(row.principal), row.address) },
-  { header: 'Broker', cell: (row) => pair(row.broker, row.listener) },
+  { header: 'Broker', optional: true, cell: (row) => pair(row.broker, row.listener) },
   {
     header: 'In',
     numeric: true,
@@ -77,9 +77,9 @@ const CONNECTION_COLUMNS: Column<ConnectionLoad>[] = [
   {
     header: 'Age',
     numeric: true,
-    cell: (row) =>
-      pair(row.open ? formatSeconds(row.age_seconds) : <Badge>Closed</Badge>, row.last_api),
+    cell: (row) => (row.open ? formatSeconds(row.age_seconds) : <Badge>Closed</Badge>),
   },
+  { header: 'Last API', optional: true, cell: (row) => row.last_api ?? NONE },
 ];
 
 function ConnectionTable({ sample }: { sample: ConnectionSample }) {

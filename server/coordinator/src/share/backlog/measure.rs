@@ -126,16 +126,19 @@ impl Measurer {
             let counting = self.undeliverable(&partition, undelivered.offset..end, read_committed);
             lag -= timeout_at(deadline, Box::pin(counting)).await.ok().flatten().unwrap_or(0);
         }
+        let (start, stable) =
+            (first.unwrap_or(state.next.max(log_start)), partition.last_stable().0);
         let oldest_offset = oldest.timestamp.map(|_| oldest.offset);
         let size_limit = timeout_at(deadline, self.size_limit(&partition, oldest_offset)).await;
         Backlog {
             error_code: 0,
-            start: first.unwrap_or(state.next.max(log_start)),
+            start,
             lag,
             oldest_ms: oldest.timestamp.filter(|timestamp| *timestamp >= 0),
             parked: Parked::count_in(&state.parked, log_start),
             oldest_offset,
-            is_unstable: read_committed && oldest.offset >= partition.last_stable().0,
+            // A group that has passed the last stable offset does not wait for it.
+            is_unstable: read_committed && (start..=oldest.offset).contains(&stable),
             is_near_size_limit: size_limit.ok().flatten().is_some_and(|it| oldest.offset < it.0),
         }
     }

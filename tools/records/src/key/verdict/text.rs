@@ -21,7 +21,11 @@ impl Display for Deadline {
 
 impl Display for Verdict {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        write!(f, "its values are gone from\n  the log  {}\n  disks    {}", self.log, self.disks)?;
+        write!(
+            f,
+            "its values will be gone from\n  the log  {}\n  disks    {}",
+            self.log, self.disks
+        )?;
         if let Some(tier) = &self.tier {
             write!(f, "\n  the tier {tier}")?;
         }
