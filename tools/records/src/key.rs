@@ -143,7 +143,17 @@ async fn search(
         is_key
     };
     let is_shown = request.search_time.is_none();
-    let holders = Holders::open(client, &request.topic, partitions, &is_key, is_shown).await?;
+    let mut scanned = None;
+    if request.forms.iter().any(|form| form.is_json) {
+        // A key index cannot find those. Half of the time is left for it.
+        let scan = Holders::scan(client, &request.topic, partitions, &is_key);
+        let time = request.search_time.map_or(Duration::MAX, |time| time / 2);
+        scanned = tokio::time::timeout(time, scan).await.ok().transpose()?;
+    }
+    let holders = match scanned {
+        Some(holders) => holders,
+        None => Holders::open(client, &request.topic, partitions, &is_key, is_shown).await?,
+    };
     let keys = keys.into_inner().map_err(|_| anyhow!("the search has failed"))?;
     ensure!(
         keys.len() <= FORMS_MAX,

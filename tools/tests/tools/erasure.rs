@@ -81,3 +81,16 @@ fn dead_letters_and_mirrors_are_named() {
     let found = [&there["log"]["state"], &there["backups"]["state"], &there["copies"][0]["kind"]];
     assert_eq!(json!(found), json!(["unknown", "none", "link_source"]), "{there}");
 }
+
+#[test]
+fn a_json_key_is_deleted_in_every_spacing() {
+    let site = Site::start("--backup-interval 1h");
+    site.ok(&format!("topic create t {COMPACTED}"));
+    let keys = [r#"{"a":1,"b":2}"#, r#"{"a":1,  "b":2}"#];
+    site.node.ok_with(&["produce", "t", "-K|"], &keys.map(|key| format!("{key}|v\n")).concat());
+    let typed = "%7B%22a%22:%201,%20%22b%22:%202%7D";
+    assert_eq!(request(&site, &format!("DELETE /topics/t/key?key={typed}")).0, 200);
+    for key in keys {
+        assert_eq!(site.node.run(&["key", "delete", "t", key]).status.code(), Some(5), "{key}");
+    }
+}

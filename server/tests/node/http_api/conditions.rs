@@ -110,8 +110,7 @@ async fn a_later_transaction_and_later_offsets_survive_requests_for_earlier_ones
     let old = revision().await;
     commit(&http, "g", 2).await;
     http.delete(&format!("{group}?expected_revision={old}")).await.expect(409);
-    let to =
-        |revision: &str| json!({"to": "timestamp", "value": "1h", "expected_revision": revision});
+    let to = |revision: &str| json!({"to": "timestamp", "value": "1970-01-01", "expected_revision": revision});
     http.post(reset, &to(&old)).await.expect(409);
     let changes = http.post(reset, &to(&revision().await)).await.expect(200)["changes"].clone();
     assert_eq!((&changes[0]["current"], &changes[0]["target"]), (&json!(2), &json!(0)));

@@ -53,6 +53,26 @@ impl<'a> Holders<'a> {
             Err(error) if error.code() == Some(ErrorCode::InvalidConfig) => false,
             Err(error) => return Err(error.into()),
         };
+        Self::read_all(client, topic, partitions, wanted, (is_indexed, is_shown)).await
+    }
+
+    /// As [`Self::open`], but reads the whole topic even if it has a key index, so that `wanted` sees every key.
+    pub(crate) async fn scan(
+        client: &'a Client,
+        topic: &'a str,
+        partitions: usize,
+        wanted: &Filter<'_>,
+    ) -> anyhow::Result<Self> {
+        Self::read_all(client, topic, partitions, wanted, (false, false)).await
+    }
+
+    async fn read_all(
+        client: &'a Client,
+        topic: &'a str,
+        partitions: usize,
+        wanted: &Filter<'_>,
+        (is_indexed, is_shown): (bool, bool),
+    ) -> anyhow::Result<Self> {
         let (hasher, values) = (RandomState::new(), BTreeSet::new());
         let mut this = Self { client, topic, is_indexed, hasher, values, count: 0 };
         let mut progress = is_shown.then(|| Progress::new(0, Unit::Records));

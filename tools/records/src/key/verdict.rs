@@ -324,7 +324,10 @@ fn copies(facts: &Facts) -> Vec<Copy> {
         let removed = in_log(log, false, facts);
         let disks = on_disks(&removed, facts);
         let is_compacted = log.as_ref().is_ok_and(|log| log.compaction.is_some());
-        let command = if is_compacted { "key delete" } else { "topic trim" };
+        let how = match is_compacted {
+            true => format!("remove them with `jangbu key delete {topic}`"),
+            false => format!("wait for their retention, or run `jangbu topic trim {topic} --all`, which also deletes all other letters"),
+        };
         Copy {
             kind: "dead_letters",
             name: topic.clone(),
@@ -335,9 +338,7 @@ fn copies(facts: &Facts) -> Vec<Copy> {
             ),
             backups: in_backups(&removed, facts),
             disks: if removed.by_ms.is_some() { disks } else { removed },
-            remedy: format!(
-                "remove them with `jangbu {command} {topic}`; a redrive would write them back"
-            ),
+            remedy: format!("{how}; a redrive would write them back"),
         }
     });
     let elsewhere = |kind, name: &String, description, remedy| {

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use axum::http::HeaderMap;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
-use chrono::DateTime;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use utoipa::{IntoParams, ToSchema};
@@ -18,6 +17,7 @@ use crate::v1::context::{Context, require};
 use crate::v1::error::{ApiError, Kind};
 use crate::v1::produce::encoder::{Encoder, Notation, refusal};
 use crate::v1::topics;
+use crate::v1::typed::IntegerOrText;
 use jangbu_base::security::acl::{Operation, Resource};
 use jangbu_controller::Topic;
 use jangbu_schemas::key_forms::{self, Form, VERSIONS_MAX};
@@ -138,17 +138,18 @@ pub(super) fn limit(name: &str, given: Option<usize>) -> Result<usize, ApiError>
     }
 }
 
-/// Parses Unix milliseconds or RFC 3339.
+/// Parses Unix milliseconds, or a time as the commands take it.
 pub(super) fn time(name: &str, text: &str) -> Result<i64, ApiError> {
     let text = text.trim();
-    let date =
-        |text: &str| Some(DateTime::parse_from_rfc3339(text).ok()?.timestamp_millis().max(0));
+    let parse = |text: &str| match text.parse::<i64>() {
+        Ok(time_ms) => IntegerOrText::Number(time_ms).time_ms().ok(),
+        Err(_) => IntegerOrText::Text(text.to_owned()).time_ms().ok(),
+    };
     // The plus of a UTC offset arrives as a space unless it is percent-encoded.
-    let with_plus = || date(&text.rsplit_once(' ').map(|(time, zone)| format!("{time}+{zone}"))?);
-    let time_ms = text.parse::<i64>().ok().or_else(|| date(text)).or_else(with_plus);
-    time_ms.filter(|time_ms| *time_ms >= 0).ok_or_else(|| {
+    let with_plus = || parse(&text.rsplit_once(' ').map(|(time, zone)| format!("{time}+{zone}"))?);
+    parse(text).or_else(with_plus).ok_or_else(|| {
         ApiError::invalid(format!(
-            "{name} must be Unix milliseconds or a time such as 2025-01-31T12:00:00Z, not '{text:.64}'"
+            "{name} must be Unix milliseconds, a time such as 2025-01-31T12:00:00Z, or how long ago, not '{text:.64}'"
         ))
     })
 }

@@ -31,7 +31,10 @@ impl Display for Verdict {
         }
         write!(f, "\n  backups  {}", self.backups)?;
         if self.copies.is_empty() {
-            write!(f, "\nno copies were found in dead letters or mirrors")?;
+            write!(
+                f,
+                "\nno copies were found in the dead letters and mirrors that could be checked"
+            )?;
         }
         for copy in &self.copies {
             write!(f, "\ncopy: {}", visible(&copy.description))?;
