@@ -1,0 +1,1 @@
+//! Maps Avro, Protobuf and JSON Schema to Arrow columns, and follows their evolution.

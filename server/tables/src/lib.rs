@@ -1,0 +1,1 @@
+//! Keeps a topic as an Iceberg table.
