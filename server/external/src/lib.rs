@@ -9,6 +9,7 @@ pub mod positions;
 pub mod properties;
 pub mod queues;
 pub mod registry;
+pub mod resolver;
 pub mod schemas;
 pub mod secret;
 pub mod separate;

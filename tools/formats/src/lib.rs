@@ -14,7 +14,7 @@ pub mod parallel;
 pub mod read;
 pub mod write;
 
-use jangbu_schemas::Schema;
+pub use jangbu_external::resolver::Resolved;
 use jangbu_terminal::explain::BadUsage;
 
 const NO_PARQUET: BadUsage =
@@ -22,12 +22,3 @@ const NO_PARQUET: BadUsage =
 const NO_SPREADSHEETS: BadUsage = BadUsage(
     "this build of jangbu does not support spreadsheets; build it with the feature `spreadsheets`",
 );
-
-/// A registered schema, parsed together with its references.
-#[derive(Debug)]
-pub struct Resolved {
-    /// Its id; -1 if it was resolved by GUID.
-    pub id: i32,
-    /// The schema.
-    pub schema: Schema,
-}

@@ -12,16 +12,17 @@ use std::time::{Duration, Instant};
 use anyhow::bail;
 use bytes::Bytes;
 use jangbu_cli::{Brokers, RegistryArgs};
-use jangbu_client::{Header, Received, schema as api};
+use jangbu_client::Received;
+use jangbu_external::resolver::{Resolver, is_unusable, unframe};
 use jangbu_formats::read::compact_json;
 use jangbu_formats::write::decoded::{Decoded, Part};
 use jangbu_formats::{Resolved, parallel};
-use jangbu_schemas::frame::{self, KEY_HEADER, Tag, VALUE_HEADER};
+use jangbu_schemas::frame::{KEY_HEADER, Tag, VALUE_HEADER};
 use jangbu_schemas::{Column, SchemaType};
 use jangbu_terminal::{incomplete, output};
 use serde::de::IgnoredAny;
 
-use crate::resolver::{self, Resolver};
+use crate::resolver;
 
 /// Undecodable records that get an error of their own.
 const REPORTS_MAX: u64 = 20;
@@ -229,32 +230,6 @@ impl Decoder {
     }
 }
 
-/// Whether the registry has responded that the schema does not exist, or with one that is invalid.
-fn is_unusable(error: &anyhow::Error) -> bool {
-    let cause = error.chain().find_map(|cause| cause.downcast_ref::<api::Error>());
-    cause.is_some_and(|cause| cause.is_not_found() || matches!(cause, api::Error::InvalidSchema(_)))
-}
-
-/// The tag and payload of a framed key or value. The header takes precedence, as in Confluent's deserializers.
-fn unframe(
-    bytes: Option<&Bytes>,
-    headers: &[Header],
-    name: &str,
-) -> Result<Option<(Tag, Bytes)>, String> {
-    let Some(bytes) = bytes else { return Ok(None) };
-    let header = headers.iter().rfind(|header| header.name == name);
-    let Some(header) = header.and_then(|header| header.value.as_ref()) else {
-        // Ids are positive. Binary integers, which are common as keys, begin with zeros too.
-        let framed = frame::split_prefix(bytes).filter(|(id, _)| *id > 0);
-        return Ok(framed.map(|(id, payload)| (Tag::Id(id), bytes.slice_ref(payload))));
-    };
-    match frame::split_header(header) {
-        Some((tag, [])) => Ok(Some((tag, bytes.clone()))),
-        Some((tag, indexes)) => Ok(Some((tag, [indexes, bytes].concat().into()))),
-        None => Err(format!("malformed {name} header")),
-    }
-}
-
 fn decode_part(tag: Tag, resolved: Arc<Resolved>, payload: Bytes) -> Outcome {
     let json = match resolved.schema.kind() {
         // Parsing and printing would round long numbers.
@@ -270,24 +245,4 @@ fn decode_part(tag: Tag, resolved: Arc<Resolved>, payload: Bytes) -> Outcome {
         }
     };
     Ok(Part { tag, json, resolved, payload })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::{Bytes, Header, Tag, VALUE_HEADER, unframe};
-
-    #[test]
-    fn a_header_overrides_the_prefix_and_small_integers_are_not_framed() {
-        let split = |bytes: &'static [u8], header: Option<&'static [u8]>| {
-            let header = header.map(|value| Header {
-                name: VALUE_HEADER.to_owned(),
-                value: Some(Bytes::from_static(value)),
-            });
-            unframe(Some(&Bytes::from_static(bytes)), header.as_slice(), VALUE_HEADER)
-        };
-        assert_eq!(split(b"\0\0\0\0\x07x", None), Ok(Some((Tag::Id(7), "x".into()))));
-        assert_eq!(split(b"\0\0\0\0\0\0\0\x07", None), Ok(None));
-        assert_eq!(split(b"x", Some(b"\0\0\0\0\x09i")), Ok(Some((Tag::Id(9), "ix".into()))));
-        assert!(split(b"x", Some(b"\x01short")).is_err());
-    }
 }
