@@ -21,6 +21,7 @@ pub mod rebuild;
 mod record;
 pub mod scan;
 pub mod section;
+pub mod sigv4;
 pub mod store;
 pub mod testing;
 pub mod verify;

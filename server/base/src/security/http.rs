@@ -1,7 +1,7 @@
-//! The HTTP client for identity providers and the commands that deploy nodes.
+//! The HTTP client for identity providers, Iceberg catalogs and the commands that deploy nodes.
 //!
-//! Invariants: a response has a bounded size; redirects are not followed. Only HTTPS requests to an identity provider use a proxy,
-//! as a tunnel, and never those to loopback.
+//! Invariants: a response has a bounded size; redirects are not followed. Only HTTPS requests to an identity provider or a
+//! catalog use a proxy, as a tunnel, and never those to loopback.
 
 use std::net::IpAddr;
 use std::path::Path;
@@ -38,6 +38,14 @@ impl Http {
     /// If TLS cannot be set up.
     pub fn with_tls(tls: ClientConfig) -> Result<Self, String> {
         Self::build(tls, None)
+    }
+
+    /// A client that trusts the system's CAs, and follows `HTTPS_PROXY` and `NO_PROXY`.
+    ///
+    /// # Errors
+    /// If TLS cannot be set up, or the proxy's URL is invalid.
+    pub fn for_service() -> Result<Self, String> {
+        Self::for_provider(system_roots())
     }
 
     /// A client that follows `HTTPS_PROXY` and `NO_PROXY`.
@@ -121,7 +129,8 @@ pub(super) fn causes(error: &(dyn std::error::Error + 'static)) -> String {
     chain.map(ToString::to_string).collect::<Vec<_>>().join(": ")
 }
 
-pub(super) fn is_loopback(uri: &Uri) -> bool {
+/// Whether a request for `uri` stays on this machine.
+pub fn is_loopback(uri: &Uri) -> bool {
     let host = uri.host().unwrap_or_default();
     host == "localhost"
         || host.trim_matches(['[', ']']).parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
