@@ -19,6 +19,7 @@ mod syntax;
 mod temporal;
 #[cfg(test)]
 mod tests;
+mod typed;
 mod validate;
 mod wire;
 

@@ -24,6 +24,7 @@ mod simplify;
 mod steps;
 #[cfg(test)]
 mod tests;
+mod typed;
 mod types;
 mod walk;
 

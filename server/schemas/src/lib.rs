@@ -18,6 +18,7 @@ mod protobuf;
 pub mod references;
 mod schema;
 pub mod subject;
+pub mod typed;
 mod xml;
 
 pub use avro::{InlineAvro, without_comments};

@@ -10,7 +10,8 @@ use crate::format::{
     Column, EncodeOptions, Format, Import, Incompatibility, InvalidSchema, Policy, Violation,
 };
 use crate::limits::{IMPORT_BYTES_MAX, IMPORTS_MAX, INCOMPATIBILITIES_MAX, SCHEMA_BYTES_MAX};
-use crate::memory::Meter;
+use crate::memory::{Budget, Meter};
+use crate::typed::{Additional, Node, Scalar, Shape, TooLarge, Tree, Visitor};
 use crate::{avro, json, protobuf, xml};
 
 /// A schema language.
@@ -244,6 +245,67 @@ impl Schema {
     /// The top-level fields of the record type that `payload` has; `None` if it is not a record with declared fields.
     pub fn columns(&self, payload: &[u8]) -> Option<Vec<Column>> {
         dispatch!(self, parsed => parsed.columns(payload))
+    }
+
+    /// Splits a payload into its Protobuf message indexes, which other types lack, and its *body*.
+    ///
+    /// # Errors
+    /// If the indexes name no message.
+    pub fn split<'a>(&self, payload: &'a [u8]) -> Result<(Vec<i32>, &'a [u8]), Violation> {
+        match &self.0 {
+            Parsed::Protobuf(protobuf) => protobuf.split(payload),
+            _ => Ok((Vec::new(), payload)),
+        }
+    }
+
+    /// The types of the values with the `message` indexes that [`Self::split`] returns.
+    ///
+    /// # Errors
+    /// If there is no such message, or it has too many fields.
+    pub fn tree(&self, message: &[i32]) -> Result<Tree, String> {
+        match &self.0 {
+            Parsed::Avro(avro) => avro.tree(),
+            Parsed::Json(json) => json.tree(),
+            Parsed::Protobuf(protobuf) => protobuf.tree(message),
+            Parsed::Xml(_) => {
+                let root = Node::new(Shape::Scalar(Scalar::String), 0);
+                Ok(Tree { root, has_additional: false, has_text: false })
+            }
+        }
+    }
+
+    /// Reports the values of a body to `visitor` as `row` of `tree`, which must come from this schema.
+    ///
+    /// Returns the *additional* values, which the tree's types do not hold exactly, as a JSON object.
+    /// Its keys are JSON Pointers into the result of [`Self::decode`]. They, and the values that
+    /// become JSON text, may each take `bytes_max` of memory.
+    ///
+    /// # Errors
+    /// If the body is malformed or too large. The visitor may have got a part of it.
+    pub fn read(
+        &self,
+        tree: &Tree,
+        body: &[u8],
+        row: usize,
+        bytes_max: usize,
+        visitor: &mut impl Visitor,
+    ) -> Result<Option<String>, Violation> {
+        let (mut additional, budget) = (Additional::new(bytes_max), Budget::new(bytes_max));
+        let (to, mut meter) = ((tree, row), budget.meter());
+        let read = match &self.0 {
+            Parsed::Avro(avro) => avro.read(to, body, &mut additional, &mut meter, visitor),
+            Parsed::Json(_) => json::Json::read(to, body, &mut additional, visitor),
+            Parsed::Protobuf(proto) => proto.read(to, body, &mut additional, &mut meter, visitor),
+            Parsed::Xml(_) => {
+                let document = xml::Xml::document(body)?;
+                visitor.bytes(tree.root.slot, row, document.as_bytes()).map_err(Violation::from)
+            }
+        };
+        match read {
+            Ok(()) => Ok(additional.finish()),
+            Err(_) if meter.is_exceeded() => Err(TooLarge.into()),
+            Err(violation) => Err(violation),
+        }
     }
 
     fn is_raw(&self) -> bool {

@@ -43,6 +43,11 @@ pub(crate) struct Xml {
 }
 
 impl Xml {
+    /// A document as UTF-8, without validation.
+    pub(crate) fn document(payload: &[u8]) -> Result<Cow<'_, str>, Violation> {
+        encoding::decode(payload).map_err(at_root)
+    }
+
     /// An estimate of the memory for validating a document.
     pub(crate) fn weight(&self, document: &[u8]) -> usize {
         weight::of(&self.sources, document)
@@ -84,7 +89,7 @@ impl Format for Xml {
     }
 
     fn validate(&self, payload: &[u8]) -> Result<(), Violation> {
-        validate::document(&self.sources, &encoding::decode(payload).map_err(at_root)?)
+        validate::document(&self.sources, &Self::document(payload)?)
     }
 
     fn record_name(&self, payload: &[u8]) -> Option<Cow<'_, str>> {
@@ -107,7 +112,7 @@ impl Format for Xml {
     }
 
     fn decode_within(&self, payload: &[u8], meter: &mut Meter<'_>) -> Result<Value, Violation> {
-        let text = encoding::decode(payload).map_err(at_root)?;
+        let text = Self::document(payload)?;
         meter.spend(self.weight(text.as_bytes())).map_err(at_root)?;
         validate::document(&self.sources, &text)?;
         Ok(Value::String(text.into_owned()))

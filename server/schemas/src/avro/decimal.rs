@@ -70,6 +70,7 @@ impl Decimal {
 }
 
 /// The byte that extends a two's complement integer that begins with `first`.
+#[inline]
 pub(super) fn sign_byte(first: u8) -> u8 {
     if first >= 0x80 { 0xff } else { 0 }
 }

@@ -26,8 +26,23 @@ pub(super) fn payload(
     meter: &mut Meter<'_>,
 ) -> Result<Value, Fault> {
     validate::payload(graph, payload)?;
-    let bytes_left = payload.len().saturating_mul(EXPANSION_MAX).saturating_add(JSON_BYTES_MAX);
-    Decoder { graph, cursor: Cursor::new(payload), bytes_left, meter }.value(graph.root)
+    value(graph, graph.root, &mut Cursor::new(payload), meter)
+}
+
+/// The next value of a valid payload.
+pub(super) fn value(
+    graph: &Graph,
+    id: Id,
+    cursor: &mut Cursor<'_>,
+    meter: &mut Meter<'_>,
+) -> Result<Value, Fault> {
+    let rest_bytes = cursor.rest_bytes();
+    let bytes_left = rest_bytes.saturating_mul(EXPANSION_MAX).saturating_add(JSON_BYTES_MAX);
+    let mut decoder = Decoder { graph, cursor: cursor.clone(), bytes_left, meter };
+    let value = decoder.value(id)?;
+    let read_bytes = rest_bytes - decoder.cursor.rest_bytes();
+    cursor.take(read_bytes)?;
+    Ok(value)
 }
 
 struct Decoder<'a, 'b> {
@@ -110,7 +125,7 @@ impl Decoder<'_, '_> {
     }
 }
 
-fn integer(value: i64, logical: Option<Logical>) -> Value {
+pub(super) fn integer(value: i64, logical: Option<Logical>) -> Value {
     match logical {
         Some(Logical::Temporal(temporal)) => {
             temporal.format(value).map_or(value.into(), Into::into)
@@ -139,7 +154,7 @@ pub(super) fn double(value: f64) -> Value {
     }
 }
 
-fn binary(bytes: &[u8], logical: Option<Logical>) -> Result<Value, Fault> {
+pub(super) fn binary(bytes: &[u8], logical: Option<Logical>) -> Result<Value, Fault> {
     Ok(Value::String(match (logical, <[u8; 16]>::try_from(bytes)) {
         (Some(Logical::Decimal(decimal)), _) => decimal.format(bytes).ok_or_else(|| {
             Fault::new(format!("the decimal has more than {} digits", decimal.precision))

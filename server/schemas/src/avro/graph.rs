@@ -26,6 +26,7 @@ pub(super) struct Graph {
 impl Index<Id> for Graph {
     type Output = Node;
 
+    #[inline]
     fn index(&self, id: Id) -> &Node {
         &self.nodes[id]
     }

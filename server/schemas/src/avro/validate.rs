@@ -19,10 +19,7 @@ pub(super) fn payload(graph: &Graph, payload: &[u8]) -> Result<(), Fault> {
     let implied_left = IMPLIED_VALUES_MAX + payload.len() as u64;
     let mut validator = Validator { graph, cursor: Cursor::new(payload), implied_left };
     validator.value(graph.root, 0)?;
-    match validator.cursor.rest_bytes() {
-        0 => Ok(()),
-        count => Err(Fault::new(format!("{count} trailing bytes follow the value"))),
-    }
+    validator.cursor.end()
 }
 
 struct Validator<'a> {

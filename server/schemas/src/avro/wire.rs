@@ -14,7 +14,7 @@ use super::fault::Fault;
 use super::graph::{Id, Union};
 
 /// The unread part of a payload.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct Cursor<'a> {
     rest: &'a [u8],
 }
@@ -34,6 +34,15 @@ impl<'a> Cursor<'a> {
 
     pub(super) fn rest_bytes(&self) -> usize {
         self.rest.len()
+    }
+
+    /// Checks that the whole payload has been read.
+    #[inline]
+    pub(super) fn end(&self) -> Result<(), Fault> {
+        match self.rest.len() {
+            0 => Ok(()),
+            count => Err(Fault::new(format!("{count} trailing bytes follow the value"))),
+        }
     }
 
     #[inline]

@@ -1,4 +1,4 @@
-//! A schema and its imports as one graph, in the terms of draft 2020-12 and without annotations.
+//! A schema and its imports as one graph, in the terms of draft 2020-12 and with one annotation.
 //!
 //! An edge is *in place* if it applies a schema to the same value (`allOf`, `$ref`, `not`), and
 //! *nested* if it applies one to a part of the value.
@@ -11,6 +11,7 @@ use std::ops::Index;
 use serde_json::Value;
 
 use super::types::Types;
+use crate::typed::Scalar;
 
 /// The position of a node in its graph.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -52,6 +53,8 @@ pub(super) struct Pattern {
 pub(super) struct Node {
     /// The `type` keyword.
     pub declared: Option<Types>,
+    /// The column type that `format` names beside a `type`. It does not affect validation.
+    pub format: Option<Scalar>,
     /// `enum` or `const`.
     pub values: Option<Vec<Value>>,
     /// The other keywords that hold no schema, such as `minimum` and `pattern`.

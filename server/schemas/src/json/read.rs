@@ -15,6 +15,7 @@ use super::resolve::{MAP_KEYWORDS, Place, Resolver, SCHEMA_KEYWORDS};
 use super::types::Types;
 use crate::format::{Import, InvalidSchema};
 use crate::json_text;
+use crate::typed::Scalar;
 
 /// The schema objects in a schema and in the parts of its imports that it uses.
 const SUBSCHEMAS_MAX: usize = 50_000;
@@ -150,6 +151,11 @@ impl<'a> Reader<'a> {
             return Ok(node);
         }
         node.declared = schema.get("type").map(Types::from_keyword);
+        node.format = match schema["format"].as_str().filter(|_| node.declared.is_some()) {
+            Some("date") => Some(Scalar::Date),
+            Some("date-time") => Some(Scalar::TimestampTz),
+            _ => None,
+        };
         node.assertions = assertions(schema, draft);
         node.values = schema["enum"].as_array().cloned();
         if let Some(constant) = schema.get("const").filter(|_| draft >= Draft::Draft6)

@@ -19,7 +19,7 @@ pub(super) fn columns(graph: &Graph) -> Option<Vec<Column>> {
     let mut names = Vec::new();
     // For each name: what the schemas that always apply allow, and what any other declares.
     let mut types: HashMap<&str, (Types, Types)> = HashMap::new();
-    for id in declaring_nodes(graph) {
+    for id in declaring_nodes(graph, &[graph.root]) {
         let mut properties: Vec<_> = graph[id].properties.iter().collect();
         properties.sort_by_key(|property| property.position);
         for property in properties {
@@ -42,10 +42,10 @@ pub(super) fn columns(graph: &Graph) -> Option<Vec<Column>> {
     (!names.is_empty()).then(|| names.into_iter().map(column).collect())
 }
 
-/// The root and the schemas that it may apply in place, each after those that it includes.
-fn declaring_nodes(graph: &Graph) -> Vec<Id> {
+/// `roots` and the schemas that they may apply in place, each after those that it includes.
+pub(super) fn declaring_nodes(graph: &Graph, roots: &[Id]) -> Vec<Id> {
     let (mut found, mut seen) = (Vec::new(), BTreeSet::new());
-    let mut pending = vec![(graph.root, false)];
+    let mut pending: Vec<_> = roots.iter().rev().map(|id| (*id, false)).collect();
     while let Some((id, is_entered)) = pending.pop() {
         let node = &graph[id];
         if is_entered {
@@ -77,7 +77,7 @@ pub(super) fn convert(schema: &Json, row: &Value) -> Result<Value, Violation> {
     let Some(cells) = row.as_object() else { return Ok(row.clone()) };
     let graph = &schema.graph;
     let certain = graph.conjuncts([graph.root]);
-    let possible = declaring_nodes(graph);
+    let possible = declaring_nodes(graph, &[graph.root]);
     let mut record = Map::with_capacity(cells.len());
     for (name, cell) in cells {
         let Some(text) = cell.as_str() else {

@@ -135,10 +135,16 @@ impl Message {
 
     #[inline]
     pub(super) fn field(&self, number: u32) -> Option<&Field> {
-        self.fields.get(match self.positions.get(number as usize) {
-            Some(&position) => position as usize,
-            None => self.fields.binary_search_by_key(&number, |field| field.number).ok()?,
-        })
+        self.fields.get(self.position(number)?)
+    }
+
+    /// The position in `fields` of the field with that number.
+    #[inline]
+    pub(super) fn position(&self, number: u32) -> Option<usize> {
+        match self.positions.get(number as usize) {
+            Some(&position) => (position != u32::MAX).then_some(position as usize),
+            None => self.fields.binary_search_by_key(&number, |field| field.number).ok(),
+        }
     }
 }
 

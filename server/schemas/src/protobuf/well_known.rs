@@ -17,7 +17,7 @@ pub(super) const TYPE_KEY: &str = "@type";
 pub(super) const UNKNOWN_KEY: &str = "@unknown";
 
 /// The years 1 to 9999.
-const TIMESTAMP_SECONDS: std::ops::Range<i64> = -62_135_596_800..253_402_300_800;
+pub(super) const TIMESTAMP_SECONDS: std::ops::Range<i64> = -62_135_596_800..253_402_300_800;
 /// 10,000 years.
 const DURATION_SECONDS_MAX: u64 = 315_576_000_000;
 
