@@ -29,5 +29,4 @@ mod workbook;
 
 pub use command::Command;
 pub use flags::{Flags, InputEncoding, InputFormat, Rows};
-pub use json::compact_json;
-pub(crate) use records::from_base64;
+pub(crate) use json::compact_json;

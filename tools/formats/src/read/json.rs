@@ -48,7 +48,7 @@ pub(super) fn open(text: Text, options: &Options) -> anyhow::Result<Box<dyn Read
 }
 
 /// Valid JSON without the white space between its tokens.
-pub fn compact_json(json: &str) -> String {
+pub(crate) fn compact_json(json: &str) -> String {
     String::from_utf8(scan::compact(json.as_bytes())).expect("only ASCII is removed")
 }
 

@@ -8,6 +8,7 @@
 //! Invariant: a value is loaded exactly or its row is refused. A row's number stands in for a line number.
 
 mod batches;
+mod decoded;
 mod footer;
 mod leaf;
 mod pages;
@@ -29,6 +30,8 @@ use super::encode::{Encoder, Fields};
 use super::input::{Bad, Options, Reader, Row, catching, held_bytes};
 use super::records;
 use crate::parallel::{self, Ahead};
+use crate::write::TABLE_COLUMNS;
+use crate::write::table::FIELDS_KEY;
 use batches::Batches;
 use leaf::Scalar;
 use plain::Plain;
@@ -79,6 +82,8 @@ struct Converter {
     constants: Vec<(String, Value)>,
     /// Set if the rows are exported records.
     records: Option<Layout>,
+    /// The columns from schemas, if the rows are decoded records.
+    decoded: Option<Vec<jangbu_columns::Field>>,
 }
 
 /// Reads the footer and checks that the key column exists.
@@ -97,7 +102,12 @@ pub(super) fn open(file: File, options: &Options) -> anyhow::Result<Box<dyn Read
     if let Some(key) = options.key().filter(|key| !names.contains(key)) {
         bail!("column {key:?} not found; available columns: {}", names.join(", "));
     }
-    let converter = Converter { options: options.clone(), members, constants, records };
+    let decoded = batches.property(FIELDS_KEY).filter(|_| options.key().is_none());
+    let decoded = (decoded.map(serde_json::from_str).transpose())
+        .map_err(|error| options.bad(0, format!("invalid {FIELDS_KEY} in the footer: {error}")))?;
+    // Some tools keep the footer when they drop columns.
+    let decoded = decoded.filter(|_| TABLE_COLUMNS.iter().all(|name| names.contains(name)));
+    let converter = Converter { options: options.clone(), members, constants, records, decoded };
     let rows = Ahead::default();
     Ok(Box::new(ParquetRows { batches, converter, batch: None, rows, rows_before: 0 }))
 }
@@ -178,6 +188,9 @@ impl Converter {
         for (Member { name, .. }, cell) in group.iter() {
             let value = typed.column(cell, || encoder.wants_text(name));
             object.insert(name.clone(), value.map_err(|fault| fault.in_column(name))?);
+        }
+        if let Some(fields) = &self.decoded {
+            decoded::restore(&mut object, fields)?;
         }
         for (name, value) in &self.constants {
             object.insert(name.clone(), typed.constant(value));

@@ -119,7 +119,7 @@ pub(super) fn headers(
 }
 
 /// The bytes that `consume` writes as this text, in base64.
-pub(crate) fn from_base64(text: &str) -> Result<Bytes, String> {
+pub(super) fn from_base64(text: &str) -> Result<Bytes, String> {
     const BASE64: GeneralPurpose =
         GeneralPurpose::new(&alphabet::STANDARD, PAD.with_decode_allow_trailing_bits(true));
     BASE64.decode(text).map(Bytes::from).map_err(|_| format!("{text:?} is not valid base64"))

@@ -5,11 +5,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use jangbu_client::{Received, schema as api};
-use jangbu_schemas::Column;
 use jangbu_schemas::frame::Tag;
+use jangbu_schemas::{Schema, SchemaType};
+use serde::de::IgnoredAny;
 use serde_json::Value;
 
 use crate::Resolved;
+use crate::read::compact_json;
 
 /// A decoded key or value.
 #[derive(Debug)]
@@ -25,6 +27,26 @@ pub struct Part {
 }
 
 impl Part {
+    /// Decodes a payload.
+    ///
+    /// # Errors
+    /// Why it is invalid.
+    pub fn decode(tag: Tag, resolved: Arc<Resolved>, payload: Bytes) -> Result<Self, String> {
+        Ok(Self { tag, json: Self::json(&resolved.schema, &payload)?, resolved, payload })
+    }
+
+    pub(super) fn json(schema: &Schema, payload: &[u8]) -> Result<String, String> {
+        // Parsing and printing would round long numbers.
+        if schema.kind() == SchemaType::Json
+            && let Ok(text) = std::str::from_utf8(payload)
+            && serde_json::from_str::<IgnoredAny>(text).is_ok()
+        {
+            return Ok(compact_json(text));
+        }
+        let value = schema.decode(payload).map_err(|error| error.to_string())?;
+        serde_json::to_string(&value).map_err(|error| error.to_string())
+    }
+
     /// The schema's id, or its GUID as a string.
     pub fn schema_id(&self) -> Value {
         match self.tag {
@@ -36,11 +58,6 @@ impl Part {
     /// The name of its record type or Protobuf message.
     pub fn record_name(&self) -> Option<Cow<'_, str>> {
         self.resolved.schema.record_name(&self.payload)
-    }
-
-    /// The fields of its record type.
-    pub(super) fn columns(&self) -> Vec<Column> {
-        self.resolved.schema.columns(&self.payload).unwrap_or_default()
     }
 }
 

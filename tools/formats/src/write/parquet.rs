@@ -9,7 +9,7 @@ use anyhow::Context;
 use jangbu_client::Received;
 use parquet::basic::{Compression, ZstdLevel};
 use parquet::data_type::{ByteArray, ByteArrayType, DataType, Int32Type, Int64Type};
-use parquet::file::properties::{WriterProperties, WriterPropertiesPtr};
+use parquet::file::properties::WriterProperties;
 use parquet::file::writer::{SerializedFileWriter, SerializedRowGroupWriter};
 use parquet::schema::parser::parse_message_type;
 use parquet::schema::types::TypePtr;
@@ -70,7 +70,7 @@ pub struct Parts {
     /// The directory itself, which nobody else writes while this is open.
     _lock: File,
     schema: TypePtr,
-    properties: WriterPropertiesPtr,
+    properties: WriterProperties,
     /// Files that are whole.
     count: u64,
     rows: Rows,
@@ -93,7 +93,7 @@ impl Parts {
             directory: directory.to_owned(),
             _lock: lock,
             schema: Arc::new(parse_message_type(SCHEMA)?),
-            properties: Arc::new(WriterProperties::builder().set_compression(compression).build()),
+            properties: WriterProperties::builder().set_compression(compression).build(),
             count,
             rows: Rows::default(),
         })
@@ -130,50 +130,45 @@ impl Parts {
         if rows.offsets.is_empty() {
             return Ok(self.count);
         }
-        self.write_part(Arc::clone(&self.schema), |group| {
-            column::<Int32Type>(group, &rows.partitions, None)?;
-            column::<Int64Type>(group, &rows.offsets, None)?;
-            optional::<Int64Type>(group, &rows.timestamps)?;
-            [&rows.keys, &rows.values, &rows.headers]
-                .into_iter()
-                .try_for_each(|field| optional::<ByteArrayType>(group, field))
+        let schema = Arc::clone(&self.schema);
+        self.write_part(|file, properties| {
+            let mut writer = SerializedFileWriter::new(file, schema, Arc::new(properties))?;
+            let mut group = writer.next_row_group()?;
+            column::<Int32Type>(&mut group, &rows.partitions, None)?;
+            column::<Int64Type>(&mut group, &rows.offsets, None)?;
+            optional::<Int64Type>(&mut group, &rows.timestamps)?;
+            for field in [&rows.keys, &rows.values, &rows.headers] {
+                optional::<ByteArrayType>(&mut group, field)?;
+            }
+            group.close()?;
+            writer.close()?;
+            Ok(())
         })
     }
 
-    /// Writes the next file, whose columns come from `fill`, and returns how many files there are.
+    /// Has `fill` write the next file, and returns how many files there are.
     pub(super) fn write_part(
         &mut self,
-        schema: TypePtr,
-        fill: impl FnOnce(&mut Group<'_>) -> anyhow::Result<()>,
+        fill: impl FnOnce(&File, WriterProperties) -> anyhow::Result<()>,
     ) -> anyhow::Result<u64> {
         let path = self.directory.join(format!("part-{:05}.parquet", self.count));
         let unfinished = path.with_extension("parquet.new");
-        self.write_file(&unfinished, schema, fill)
-            .and_then(|()| Ok(rename(&unfinished, &path)?))
-            .with_context(|| format!("cannot write {}", path.display()))?;
+        let write = || -> anyhow::Result<()> {
+            let file = File::create(&unfinished)?;
+            fill(&file, self.properties.clone())?;
+            file.sync_all()?;
+            Ok(rename(&unfinished, &path)?)
+        };
+        write().with_context(|| format!("cannot write {}", path.display()))?;
         self.count += 1;
         Ok(self.count)
     }
-
-    fn write_file(
-        &self,
-        path: &Path,
-        schema: TypePtr,
-        fill: impl FnOnce(&mut Group<'_>) -> anyhow::Result<()>,
-    ) -> anyhow::Result<()> {
-        let properties = Arc::clone(&self.properties);
-        let mut writer = SerializedFileWriter::new(File::create(path)?, schema, properties)?;
-        let mut group = writer.next_row_group()?;
-        fill(&mut group)?;
-        group.close()?;
-        Ok(writer.into_inner()?.sync_all()?)
-    }
 }
 
-pub(super) type Group<'a> = SerializedRowGroupWriter<'a, File>;
+type Group<'a, 'b> = SerializedRowGroupWriter<'a, &'b File>;
 
-pub(super) fn column<T: DataType>(
-    group: &mut Group<'_>,
+fn column<T: DataType>(
+    group: &mut Group<'_, '_>,
     values: &[T::T],
     levels: Option<&[i16]>,
 ) -> anyhow::Result<()> {
@@ -184,6 +179,6 @@ pub(super) fn column<T: DataType>(
     Ok(column.close()?)
 }
 
-fn optional<T: DataType>(group: &mut Group<'_>, column: &Optional<T::T>) -> anyhow::Result<()> {
+fn optional<T: DataType>(group: &mut Group<'_, '_>, column: &Optional<T::T>) -> anyhow::Result<()> {
     self::column::<T>(group, &column.values, Some(&column.levels))
 }

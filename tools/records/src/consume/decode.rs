@@ -14,13 +14,10 @@ use bytes::Bytes;
 use jangbu_cli::{Brokers, RegistryArgs};
 use jangbu_client::Received;
 use jangbu_external::resolver::{Resolver, is_unusable, unframe};
-use jangbu_formats::read::compact_json;
 use jangbu_formats::write::decoded::{Decoded, Part};
 use jangbu_formats::{Resolved, parallel};
 use jangbu_schemas::frame::{KEY_HEADER, Tag, VALUE_HEADER};
-use jangbu_schemas::{Column, SchemaType};
 use jangbu_terminal::{incomplete, output};
-use serde::de::IgnoredAny;
 
 use crate::resolver;
 
@@ -87,7 +84,7 @@ impl Decoder {
         let values = parallel::ahead(
             framed.collect(),
             |framed: Option<(Tag, Arc<Resolved>, Bytes)>| {
-                framed.map(|(tag, resolved, payload)| decode_part(tag, resolved, payload))
+                framed.map(|(tag, resolved, payload)| Part::decode(tag, resolved, payload))
             },
             |value: &Option<Outcome>| value.iter().flatten().map(|part| part.json.len()).sum(),
         );
@@ -151,7 +148,7 @@ impl Decoder {
             return Ok(Err(reason.clone()));
         }
         match resolver.resolve_tag(tag).await {
-            Ok(resolved) => Ok(decode_part(tag, resolved, payload).map(Some)),
+            Ok(resolved) => Ok(Part::decode(tag, resolved, payload).map(Some)),
             Err(error) if is_unusable(&error) => {
                 if self.unknown.len() >= UNKNOWN_MAX {
                     self.unknown.clear();
@@ -189,8 +186,8 @@ impl Decoder {
         }
     }
 
-    /// The columns of all versions of `part`'s record type, oldest first, as far as the registry lists them.
-    pub(super) async fn related_columns(&self, topic: &str, part: &Part) -> Vec<Column> {
+    /// All versions of `part`'s record type, oldest first, as far as the registry lists them.
+    pub(super) async fn related_versions(&self, topic: &str, part: &Part) -> Vec<Arc<Resolved>> {
         let mut subject = format!("{topic}-value");
         if let (Some(resolver), Tag::Id(id)) = (&self.resolver, part.tag) {
             let usages = resolver.registry().usages(id).await.unwrap_or_default();
@@ -199,19 +196,17 @@ impl Decoder {
             }
         }
         let (own, payload) = (&part.resolved.schema, &part.payload);
-        let versions = self.versions(&subject).await;
-        let schemas = versions.iter().map(|version| &version.schema);
-        schemas
-            .filter(|other| other.kind() == own.kind())
-            .filter(|other| other.record_name(payload) == part.record_name())
-            .flat_map(|other| other.columns(payload).unwrap_or_default())
-            .collect()
+        let mut versions = self.versions(&subject).await;
+        versions.retain(|other| {
+            let other = &other.schema;
+            other.kind() == own.kind() && other.record_name(payload) == part.record_name()
+        });
+        versions
     }
 
-    /// The columns of all versions of the topic's own subject; for Protobuf, of its first message.
-    pub(super) async fn topic_columns(&self, topic: &str) -> Vec<Column> {
-        let versions = self.versions(&format!("{topic}-value")).await;
-        versions.iter().flat_map(|each| each.schema.columns(&[0]).unwrap_or_default()).collect()
+    /// All versions of the topic's own subject.
+    pub(super) async fn topic_versions(&self, topic: &str) -> Vec<Arc<Resolved>> {
+        self.versions(&format!("{topic}-value")).await
     }
 
     /// Those that can be loaded, oldest first. A version that is missed only adds its columns later.
@@ -228,21 +223,4 @@ impl Decoder {
         }
         versions
     }
-}
-
-fn decode_part(tag: Tag, resolved: Arc<Resolved>, payload: Bytes) -> Outcome {
-    let json = match resolved.schema.kind() {
-        // Parsing and printing would round long numbers.
-        SchemaType::Json
-            if let Ok(text) = std::str::from_utf8(&payload)
-                && serde_json::from_str::<IgnoredAny>(text).is_ok() =>
-        {
-            compact_json(text)
-        }
-        _ => {
-            let value = resolved.schema.decode(&payload).map_err(|error| error.to_string())?;
-            serde_json::to_string(&value).map_err(|error| error.to_string())?
-        }
-    };
-    Ok(Part { tag, json, resolved, payload })
 }

@@ -21,7 +21,7 @@ use anyhow::{Context, bail};
 use jangbu_cli::{ConsumeArgs, IsolationLevel};
 use jangbu_client::{Client, Received, Topic};
 use jangbu_formats::write::decoded::Decoded;
-use jangbu_formats::write::table::{Field, Sink, Table};
+use jangbu_formats::write::table::Table;
 use jangbu_formats::write::text::{self, Style, Text};
 use jangbu_formats::write::{Parts, check_parquet, rename};
 use jangbu_terminal::explain::BadUsage;
@@ -70,7 +70,7 @@ struct Kept {
     filtered: bool,
     /// The columns from schemas, once a table of decoded records has rows.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    columns: Option<Vec<Field>>,
+    columns: Option<serde_json::Value>,
 }
 
 /// What is written, and where to.
@@ -87,7 +87,8 @@ pub(super) struct Export {
 enum Out {
     Text(Text),
     Parquet(Box<Parts>),
-    Table(Box<Table>),
+    /// With the time between two checkpoints.
+    Table(Box<Table>, Duration),
 }
 
 impl Out {
@@ -99,18 +100,18 @@ impl Out {
         kept: &Kept,
         json: bool,
     ) -> anyhow::Result<Self> {
-        let table = |sink| Self::Table(Box::new(Table::new(sink, kept.columns.clone(), json)));
+        let columns = kept.columns.clone();
         let Some(style) = style else {
-            let parts = Box::new(Parts::open(to, file, kept.end)?);
+            let parts = Parts::open(to, file, kept.end)?;
             return Ok(if kept.decoded {
-                table(Sink::Parquet(parts))
+                Self::Table(Box::new(Table::parquet(parts, columns, json)?), KEEP_PART)
             } else {
-                Self::Parquet(parts)
+                Self::Parquet(Box::new(parts))
             });
         };
         let mut text = Text::open(file, style, kept.end)?;
         if kept.decoded && style == Style::Csv {
-            return Ok(table(Sink::Csv(text)));
+            return Ok(Self::Table(Box::new(Table::csv(text, columns, json)?), KEEP));
         }
         if kept.end == 0 {
             text.write_header()?;
@@ -289,8 +290,8 @@ impl Export {
 
     /// Loads the columns that a table has if its first rows have no schema.
     pub(super) async fn prepare(&mut self, decoder: &Decoder) {
-        if let (Out::Table(table), None) = (&mut self.file, &self.kept.columns) {
-            table.set_fallback(decoder.topic_columns(&self.kept.topic).await);
+        if let (Out::Table(table, _), None) = (&mut self.file, &self.kept.columns) {
+            table.set_fallback(decoder.topic_versions(&self.kept.topic).await);
         }
     }
 
@@ -304,9 +305,10 @@ impl Export {
         match &mut self.file {
             Out::Text(text) => text.write(received, &decoded)?,
             Out::Parquet(parts) => parts.write(received)?,
-            Out::Table(table) => {
+            Out::Table(table, _) => {
                 if let Some(part) = decoded.value.as_ref().filter(|part| table.is_new(part)) {
-                    table.add_columns(decoder.related_columns(&received.topic, part).await);
+                    table
+                        .add_versions(&decoder.related_versions(&received.topic, part).await, part);
                 }
                 table.write(received, decoded);
             }
@@ -331,10 +333,7 @@ impl Export {
         let is_due = match &self.file {
             Out::Text(_) => self.last.elapsed() >= KEEP,
             Out::Parquet(parts) => parts.is_full() || self.last.elapsed() >= KEEP_PART,
-            Out::Table(table) => {
-                let interval = if table.is_parquet() { KEEP_PART } else { KEEP };
-                table.is_full() || self.last.elapsed() >= interval
-            }
+            Out::Table(table, interval) => table.is_full() || self.last.elapsed() >= *interval,
         };
         if is_due { self.keep() } else { Ok(()) }
     }
@@ -349,9 +348,9 @@ impl Export {
         self.kept.end = match &mut self.file {
             Out::Text(text) => text.sync()?,
             Out::Parquet(parts) => parts.finish()?,
-            Out::Table(table) => {
+            Out::Table(table, _) => {
                 let end = table.sync()?;
-                self.kept.columns = table.written_fields();
+                self.kept.columns = table.saved();
                 end
             }
         };

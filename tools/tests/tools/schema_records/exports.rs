@@ -62,6 +62,96 @@ fn every_type_survives_an_export_and_an_import_in_each_format() {
     assert_eq!(cell(row, "at"), &Field::TimestampMicros(1_000_001));
     assert_eq!(cell(row, "fare").to_string(), "-1234567890123456789012345.60");
     assert_eq!(cell(row, "raw"), &Field::Bytes(vec![0xff, 0].into()));
+    assert!(matches!(cell(row, "stops"), Field::ListInternal(_)));
+    assert_eq!(cell(row, "value_offset"), &Field::Str("its own".into()));
+    assert_eq!(
+        cell(row, "_extra"),
+        &Field::Str(r#"{"/at":"1970-01-01T00:00:01.000001001Z"}"#.into())
+    );
+}
+
+/// Produces `values`, exports them to Parquet and loads the export. Returns its first row.
+#[cfg(feature = "parquet")]
+fn round_trip(topic: &Topic, values: &[Value]) -> Vec<(String, Field)> {
+    for value in values {
+        topic.ok("produce @ --schema @-value --format lines", &value.to_string());
+    }
+    let before = topic.decoded();
+    topic.ok("consume @ --from-beginning --decode --to %/out.parquet", "");
+    topic.ok("produce @ %/out.parquet --schema @-value", "");
+    assert_eq!(topic.decoded(), [&before[..], &before[..]].concat());
+    part(topic, 0).remove(0)
+}
+
+#[cfg(feature = "parquet")]
+#[test]
+fn nested_avro_fields_are_parquet_groups_and_are_restored() {
+    let topic = Topic::new(&[]);
+    let leg = |more: &[Value]| {
+        let own = [
+            json!({"name": "id", "type": ["null", "long", "string"]}),
+            json!({"name": "ID", "type": {"type": "int", "logicalType": "time-millis"}}),
+            json!({"name": "next", "type": ["null", "Leg"]}),
+        ];
+        let leg = json!({"type": "record", "name": "Leg", "fields": ([&own[..], more].concat())});
+        record(&json!([{"name": "leg", "type": leg}]))
+    };
+    topic.register("value", "avro", &leg(&[json!({"name": "dropped", "type": "int"})]));
+    topic.register("value", "avro", &leg(&[]));
+    let next = json!({"id": null, "ID": "00:00:00.000", "next": null});
+    let value = |id: Value| json!({"leg": {"id": id, "ID": "00:00:01.500", "next": next}});
+    let row = round_trip(&topic, &[value(json!("a")), value(json!(1)), value(Value::Null)]);
+    let leg = cell(&row, "leg").to_string();
+    assert!(leg.starts_with(r#"{id: {long: null, string: "a"}, ID_2: 1500000, next: ""#), "{leg}");
+}
+
+#[cfg(feature = "parquet")]
+#[test]
+fn protobuf_json_and_values_that_are_not_records_are_restored_from_parquet() {
+    let proto = "syntax = 'proto3'; import 'google/protobuf/timestamp.proto';
+        message Trip { uint64 id = 1; map<int32, Leg> legs = 2; oneof by { string name = 3; Trip parent = 4; } }
+        message Leg { google.protobuf.Timestamp at = 1; repeated bytes tags = 2; }";
+    let legs = json!({"1": {"at": "2026-12-26T14:30:00.000000001Z", "tags": ["/w=="]}, "2": {}});
+    let stop = json!({"type": "object", "properties": {"city": {"type": "string"}, "a.b": {"type": ["integer", "string"]}}});
+    let object = json!({"type": "object", "properties": {"stops": {"type": "array", "items": stop}, "any": {}}});
+    let stops = json!([{"city": "Busan", "floor": 3}, {"a.b": 1}]);
+    let cases = [
+        (
+            "protobuf",
+            proto.to_owned(),
+            "legs",
+            json!({"id": u64::MAX, "legs": legs, "parent": {"name": "p"}}),
+        ),
+        (
+            "json",
+            object.to_string(),
+            "stops",
+            json!({"stops": stops, "any": {"a": [1]}, "_key": true}),
+        ),
+        ("avro", json!({"type": "array", "items": "int"}).to_string(), "value", json!([1, 2])),
+    ];
+    for (kind, schema, nested, value) in cases {
+        let topic = Topic::new(&[]);
+        topic.register("value", kind, &schema);
+        let row = round_trip(&topic, &[value]);
+        assert!(
+            matches!(cell(&row, nested), Field::ListInternal(_) | Field::MapInternal(_)),
+            "{kind}"
+        );
+    }
+}
+
+#[cfg(feature = "parquet")]
+#[test]
+fn a_parquet_export_with_nested_fields_as_text_is_not_resumed() {
+    let topic = Topic::new(&[]);
+    topic.ok("consume @ --decode --resume --to %/out.parquet", "");
+    let path = topic.files.path().join("out.parquet/_offsets.json");
+    let mut kept: Value = serde_json::from_slice(&std::fs::read(&path).unwrap()).unwrap();
+    kept["columns"] = json!([{"name": "legs", "type": "json"}]);
+    std::fs::write(path, kept.to_string()).unwrap();
+    let refused = topic.run("consume @ --decode --resume --to %/out.parquet", "");
+    assert!(stderr(&refused).contains("export to another directory"), "{}", stderr(&refused));
 }
 
 #[cfg(feature = "parquet")]
@@ -97,10 +187,10 @@ fn no_field_of_any_version_is_lost() {
     assert_eq!(column("_value"), [Field::Null, Field::Null, Field::Str("unframed".into())]);
 
     evolve(&versions[2]);
-    assert!(stderr(&export("%/out.parquet")).contains("lack the new columns late"));
+    assert!(stderr(&export("%/out.parquet")).contains("lack the new columns n_2, late"));
     let row = &part(&topic, 1)[0];
     assert_eq!(cell(row, "late"), &Field::Str("c".into()));
-    assert_eq!(cell(row, "_extra"), &Field::Str(r#"{"n":0.5}"#.into()));
+    assert_eq!([cell(row, "n"), cell(row, "n_2")], [&Field::Null, &Field::Double(0.5)]);
     assert!(stderr(&export("%/out.csv")).contains("field \"late\" has no column"));
     let csv = std::fs::read_to_string(topic.files.path().join("out.csv")).unwrap();
     assert!(

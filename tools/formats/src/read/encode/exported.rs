@@ -32,14 +32,32 @@ pub(super) fn restore(row: &mut Row, fields: &mut Fields) -> Result<bool, String
         Some(Value::String(cell)) => csv_rows::bytes(cell),
         Some(other) => Ok(Some(other.to_string().into())),
     })?;
-    match own("extra") {
-        Some(Value::Object(extra)) => object.extend(extra.clone()),
-        Some(Value::String(text)) => {
-            let extra: Map<_, _> = serde_json::from_str(text)
-                .map_err(|error| format!("_extra is not a JSON object: {error}"))?;
-            object.extend(extra);
-        }
-        _ => {}
+    let extra = match own("extra") {
+        Some(Value::Object(extra)) => extra.clone(),
+        Some(Value::String(text)) => serde_json::from_str(text)
+            .map_err(|error| format!("_extra is not a JSON object: {error}"))?,
+        _ => Map::new(),
+    };
+    for (key, value) in extra {
+        // CSV names top-level fields. Parquet has JSON Pointers, and had names in release 0.5.0.
+        let is_pointer = !fields.is_text && (key.is_empty() || key.starts_with('/'));
+        let place = if is_pointer {
+            let mut steps =
+                key.split('/').skip(1).map(|it| it.replace("~1", "/").replace("~0", "~"));
+            steps.try_fold(&mut fields.value, |outer, step| member(outer, &step))
+        } else {
+            member(&mut fields.value, &key)
+        };
+        *place.ok_or_else(|| format!("the row has no place for {key:?} of _extra"))? = value;
     }
     Ok(own("schema_id").is_some() && row.record.value.is_none())
+}
+
+/// An item of an array, or a member of an object, which is added if it is missing.
+fn member<'a>(outer: &'a mut Value, step: &str) -> Option<&'a mut Value> {
+    match outer {
+        Value::Array(items) => items.get_mut(step.parse::<usize>().ok()?),
+        Value::Object(members) => Some(members.entry(step).or_insert(Value::Null)),
+        _ => None,
+    }
 }

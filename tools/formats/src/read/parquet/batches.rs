@@ -102,6 +102,12 @@ impl Batches {
         Ok((batches, members))
     }
 
+    /// A value of the footer's key-value metadata.
+    pub(super) fn property(&self, key: &str) -> Option<&str> {
+        let pairs = self.metadata.file_metadata().key_value_metadata()?;
+        pairs.iter().find(|pair| pair.key == key)?.value.as_deref()
+    }
+
     pub(super) fn next(&mut self) -> Result<Option<RecordBatch>, String> {
         let batch = guarded(|| self.decode())
             .map_err(|cause| format!("cannot read the Parquet data from this row on: {cause}"))?;

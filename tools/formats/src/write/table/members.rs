@@ -8,7 +8,8 @@ use serde::de::{MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
 
-use super::{Field, Row};
+use super::Row;
+use super::csv::Field;
 
 /// The members that no column holds exactly.
 pub(super) type Members<'a> = BTreeMap<String, &'a RawValue>;
@@ -32,7 +33,7 @@ impl<'a> Layout<'a> {
 
     /// Of two members with one name, the last counts.
     pub(super) fn split<'r>(&self, row: &'r Row) -> serde_json::Result<Split<'r>> {
-        let object = row.object.as_deref().unwrap_or("{}");
+        let object = row.spread.as_ref().map_or("{}", |part| part.json.as_str());
         serde_json::Deserializer::from_str(object).deserialize_map(self)
     }
 }

@@ -38,7 +38,7 @@ fn a_value_without_a_json_form_is_refused_with_its_row_and_column() {
 #[test]
 fn a_flipped_bit_in_a_page_with_a_checksum_is_refused() {
     // The crate writes no checksums. This is pyarrow's file of one required column with the value 0x41414141.
-    let mut bytes = crate::read::from_base64(concat!(
+    let mut bytes = crate::read::records::from_base64(concat!(
         "UEFSMRUGFQgVCBWd3JfPDEwVAhUAFQIVABUAFQASHAAAAEFBQUEVBBksNQAYBnNjaGVtYRUCABUCJQAYAW4A",
         "FgIZHBkcJgAcFQIZJQYAGRgBbhUAFgIWRBZEJghJHBUAFQAVAgAAABZEFgImCBZEACggcGFycXVldC1jcHAt",
         "YXJyb3cgdmVyc2lvbiAyNy4wLjAZHBwAAAByAAAAUEFSMQ==",
