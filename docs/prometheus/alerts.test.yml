@@ -396,6 +396,16 @@ tests:
       - expr: count by (instance) (ALERTS{alertname="JangbuLinkSourceStillWritten", alertstate="firing"})
         eval_time: 30m
         exp_samples: [{ labels: '{instance="bad"}', value: 1 }]
+  - name: JangbuTableNotCurrent
+    interval: 1m
+    input_series:
+      - { series: 'jangbu_table_state{job="jangbu", instance="ok", topic="t", state="current"}', values: '1+0x60' }
+      - { series: 'jangbu_table_state{job="jangbu", instance="ok", topic="t", state="gap"}', values: '0+0x60' }
+      - { series: 'jangbu_table_state{job="jangbu", instance="bad", topic="u", state="gap"}', values: '1+0x60' }
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="JangbuTableNotCurrent", alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{ labels: '{instance="bad"}', value: 1 }]
   - name: JangbuBackupOverdue
     interval: 1m
     input_series:

@@ -11,6 +11,8 @@ mod fence;
 mod listeners;
 mod local;
 mod memory;
+#[cfg(not(feature = "parquet"))]
+mod no_tables;
 mod opened;
 mod parts;
 pub mod recover;
@@ -21,6 +23,8 @@ mod security;
 #[cfg(feature = "simulation")]
 pub mod simulation;
 mod store;
+#[cfg(feature = "parquet")]
+mod tables;
 #[cfg(test)]
 mod tests;
 mod version;
@@ -69,6 +73,8 @@ use jangbu_replication::partition::RemoteReads;
 pub use listeners::BoundListener;
 pub use local::Local;
 pub use memory::Memory;
+#[cfg(not(feature = "parquet"))]
+use no_tables as tables;
 use opened::{Opened, Ports};
 
 /// How long an idle payload validator thread keeps its compiled schemas.
@@ -131,6 +137,7 @@ impl Node {
     pub fn check(config: &Config) -> Result<(), Error> {
         validate(config)?;
         store::Configured::open(config)?;
+        tables::Destinations::open(config)?;
         security::load(config).map(drop)
     }
 
@@ -143,6 +150,7 @@ impl Node {
     ) -> Result<Option<Self>, Error> {
         validate(&config)?;
         let remote = store::Configured::open(&config)?;
+        let destinations = tables::Destinations::open(&config)?;
         jangbu_broker::topics::factor::log_config_warning(&config);
         let (opened, ports) = Opened::open(config).await?;
         opened.status.proceed("its metadata to load and its replicas to start");
@@ -157,8 +165,9 @@ impl Node {
                 Err(fence::error(&opened.cluster.peers).unwrap_or_else(disk))
             }
         };
-        if !matches!(started, Ok(Some(_))) {
-            opened.give_up().await;
+        match &started {
+            Ok(Some(node)) => tables::start(node, destinations, opened.sizes.tables),
+            _ => opened.give_up().await,
         }
         *restart = started.is_err() && opened.cluster.restart.is_cancelled();
         started
@@ -228,6 +237,7 @@ impl Node {
             sizer: Default::default(),
             load: Default::default(),
             balance: Default::default(),
+            tables: Default::default(),
             quotas: jangbu_base::resources::quotas::Quotas::default(),
             departed: jangbu_panics::sync::Mutex::default(),
             clients: jangbu_panics::sync::Mutex::new(opened.draining.child_token()),

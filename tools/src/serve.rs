@@ -182,6 +182,7 @@ fn with_flags(mut config: Config, args: &ServeArgs) -> anyhow::Result<Config> {
     configure_http(&mut config, args);
     config.erase_deadline_ms = args.erase_deadline.unwrap_or(config.erase_deadline_ms);
     config.hold_version = args.hold_version.unwrap_or(config.hold_version);
+    args.tables.apply(&mut config);
     args.store.apply(&mut config);
     Ok(config)
 }

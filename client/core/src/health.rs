@@ -19,6 +19,7 @@ mod partitions;
 mod quorum;
 mod space;
 mod stop;
+mod tables;
 #[cfg(test)]
 mod tests;
 mod text;
@@ -50,6 +51,7 @@ const CONFLICTS: &str = "conflicts";
 const LINKS: &str = "links";
 const GROUP_ACLS: &str = "group_acls";
 const ACCESS: &str = "access";
+const TABLES: &str = "tables";
 
 /// The state of a cluster at one moment.
 ///
@@ -218,6 +220,7 @@ impl ClusterHealth {
             HealthCheck::new(LINKS, links::check(view)),
             HealthCheck::new(GROUP_ACLS, group_acls::check(view)),
             HealthCheck::new(ACCESS, access::check(view)),
+            HealthCheck::new(TABLES, tables::check(view)),
         ])
     }
 
@@ -290,6 +293,7 @@ impl HealthCheck {
         LINKS,
         GROUP_ACLS,
         ACCESS,
+        TABLES,
     ];
 
     fn new(name: &'static str, mut findings: Vec<HealthFinding>) -> Self {

@@ -329,6 +329,14 @@ groups:
         annotations:
           summary: "The source of link {{ $labels.link }} has received {{ $value }} records since the promotion."
           description: "Move its remaining producers to this cluster, and copy these records."
+      - alert: JangbuTableNotCurrent
+        expr: sum without (state) (jangbu_table_state{state=~"behind|gap|failing|stopped"}) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The Iceberg table of {{ $labels.topic }} on {{ $labels.instance }} is not current."
+          description: "jangbu table status gives the reason. Retention does not wait for a table."
       - alert: JangbuCertificateExpiringSoon
         expr: jangbu_certificate_expiry_timestamp_seconds - time() < 14 * 86400 >= 86400
         for: 15m

@@ -20,6 +20,7 @@ pub(crate) use self::positions::positions;
 pub use self::worker::run;
 use crate::Backups;
 use crate::seed::gaps::{self, Gaps};
+use jangbu_base::config::kafka::is_table_config;
 use jangbu_base::protocol::proto::metadata as proto;
 use jangbu_base::protocol::version;
 use jangbu_base::security::acl::AclSet;
@@ -146,12 +147,15 @@ pub async fn start(
     let has_positions = is_current && *name == request.name && !request.skips_positions;
     let unpositioned = if has_positions { shards(broker, &metadata).await? } else { Vec::new() };
     let term = first_term(broker, &source, started_ms);
+    // A copy under another name gets a table only from a caller who may read it.
+    let mut configs = source.configs.clone();
+    configs.retain(|config, _| *name == request.name || !is_table_config(config));
     let restore = TopicRestore {
         topic: Some(proto::CreateTopic {
             name: name.clone(),
             id: id.as_bytes().to_vec(),
             partitions: place(broker, &source)?,
-            configs: source.configs,
+            configs,
         }),
         manifest: point.manifest,
         time_ms: point.time_ms,

@@ -17,6 +17,7 @@ mod object_store;
 pub mod security;
 mod settings;
 pub mod spelling;
+mod tables;
 pub mod timestamp;
 mod units;
 pub mod values;
@@ -24,6 +25,7 @@ pub mod values;
 pub use address::{all_interfaces, is_all_interfaces, parse_listen_address};
 pub use cluster::{Role, parse_nodes, voter_count, write_nodes};
 pub use settings::Config;
+pub use tables::read_secret;
 pub use units::{format_duration_ms, parse_bytes, parse_duration_ms};
 
 /// A topic may not have more partitions than this on one node: each is a Raft group.

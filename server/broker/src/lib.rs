@@ -32,6 +32,7 @@ pub mod space;
 mod state;
 mod stranded;
 pub mod survey;
+pub mod tables;
 pub mod tasks;
 pub mod telemetry;
 pub mod throughput;
@@ -140,6 +141,7 @@ pub struct Broker {
     pub sizer: sizer::Sizer,
     pub load: load::Samplers,
     pub balance: balance::Balance,
+    pub tables: tables::HostSlot,
     /// When a client was first not told a dead broker's death.
     pub departed: Mutex<BTreeMap<i32, Instant>>,
     /// Cancelled when the connections that clients have now are to be closed.

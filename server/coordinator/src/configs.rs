@@ -55,7 +55,7 @@ pub async fn change(
     authorize(access, Operation::AlterConfigs, wish.resource_type, wish.name)?;
     for _ in 0..TRIES_MAX {
         let tried = match wish.resource_type {
-            RESOURCE_TOPIC => change_topic(broker, wish, validate_only).await,
+            RESOURCE_TOPIC => change_topic(broker, access, wish, validate_only).await,
             RESOURCE_BROKER => change_broker(broker, wish, validate_only).await,
             RESOURCE_GROUP => change_group(broker, wish, validate_only).await,
             RESOURCE_CLIENT_METRICS => change_client_metrics(broker, wish, validate_only).await,
@@ -76,6 +76,7 @@ pub async fn change(
 
 async fn change_topic(
     broker: &Broker,
+    access: &Access,
     wish: &Wish<'_>,
     validate_only: bool,
 ) -> Result<Result<(), Error>, Refusal> {
@@ -90,6 +91,7 @@ async fn change_topic(
     let configs = wish.changed(scope, &seen)?;
     jangbu_broker::topics::check_protected(&topic, &configs)?;
     jangbu_broker::configs::check_tiering(broker, &topic.name, &seen, &configs)?;
+    jangbu_broker::tables::check_change(broker, access, &topic.name, &seen, &configs)?;
     if validate_only {
         return Ok(Ok(()));
     }

@@ -1,4 +1,4 @@
-//! The reports on lag and load, and the rules that derive and merge them. Brokers, the HTTP API and the commands share them.
+//! The reports on lag, load and tables, and the rules that derive and merge them. Brokers, the HTTP API and the commands share them.
 //!
 //! Their JSON is the body of the Diagnose API, and part of the peer protocol and of `/api/v1`.
 //!
@@ -8,6 +8,7 @@
 
 pub mod lag;
 pub mod load;
+pub mod table;
 
 use serde::{Deserialize, Serialize};
 
@@ -21,6 +22,8 @@ pub enum Request {
     Groups,
     /// A [`load::Load`].
     Load(load::Sampling),
+    /// A list of [`table::TableStatus`], for [`table::merge`].
+    Tables,
 }
 
 /// The body of a Diagnose response.

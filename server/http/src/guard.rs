@@ -25,7 +25,7 @@ use super::routes::Rule;
 use super::v1::context::starting;
 use super::v1::error::{ApiError, Kind};
 use super::v1::session::grant::Grant;
-use super::{Shared, keys, origin, registry};
+use super::{Shared, iceberg, keys, origin, registry};
 use jangbu_base::security::acl::Resource;
 use jangbu_base::security::principal::{Caller, Principal};
 use jangbu_broker::access::Access;
@@ -172,9 +172,13 @@ fn authorize(access: &Access, rule: Rule, head: &Parts) -> Result<(), ApiError> 
                 .check(operation, Resource::Topic(&topic))
                 .map_err(|_| denied(format!("{operation:?} on topic {topic:.249}")))
         }
-        Rule::Open | Rule::Console | Rule::Public | Rule::Subjects | Rule::Api | Rule::Proxy => {
-            Ok(())
-        }
+        Rule::Open
+        | Rule::Console
+        | Rule::Public
+        | Rule::Subjects
+        | Rule::Api
+        | Rule::Proxy
+        | Rule::Catalog => Ok(()),
     }
 }
 
@@ -211,6 +215,7 @@ fn refusal(error: ApiError, rule: Rule) -> Response {
             let body = json!({"error_code": proxy_code, "message": error.message()});
             (error.status(), axum::Json(body)).into_response()
         }
+        Rule::Catalog => iceberg::Failure::from(error).into_response(),
         Rule::Subjects => registry::failure(&code.error(error.message())),
         _ => (registry::status(&code.error("")), format!("{error}\n")).into_response(),
     };

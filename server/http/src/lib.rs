@@ -1,6 +1,6 @@
 //! The HTTP port: `/healthz` (the process lives), `/readyz` (it can serve), `/metrics` (Prometheus),
 //! keys (`keys.rs`), the schema registry (`registry.rs`), the JSON API (`v1.rs`), the REST Proxy API
-//! (`proxy.rs`) and the console (`console.rs`), for a bounded number of clients (`clients.rs`).
+//! (`proxy.rs`), the Iceberg catalog (`iceberg.rs`) and the console (`console.rs`), for a bounded number of clients (`clients.rs`).
 //!
 //! `routes.rs` lists the routes with their access rules, which `guard.rs` enforces.
 
@@ -19,6 +19,7 @@ mod console;
 mod credentials;
 mod guard;
 mod handshake;
+mod iceberg;
 mod keys;
 mod metrics;
 mod origin;

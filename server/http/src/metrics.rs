@@ -15,6 +15,7 @@ mod repair;
 mod security;
 mod shares;
 mod space;
+mod tables;
 mod topics;
 mod transactions;
 
@@ -31,6 +32,7 @@ use jangbu_base::resources::metrics::Metrics;
 use jangbu_broker::{Broker, survey};
 use jangbu_coordinator::Coordinators;
 use jangbu_coordinator::groups::LagReport;
+use jangbu_diagnostics::table::TableStatus;
 use page::Page;
 use process::Process;
 use shares::Shares;
@@ -49,6 +51,7 @@ struct Sources<'a> {
     damage: Damage,
     backup: Backup,
     links: Vec<Summary>,
+    tables: Vec<TableStatus>,
     process: Process,
     /// The limit on the series of each of `topics`, `lag`, `shares`, `transactions` and `clients`.
     series_max: usize,
@@ -96,6 +99,7 @@ fn render(
         damage: survey::damage(broker),
         backup: survey::backup(broker),
         links: broker.surveys.link_summaries(),
+        tables: jangbu_broker::tables::own(broker),
         process: Process::read(),
         series_max,
         topics: Topics::read(broker, series_max),

@@ -13,8 +13,8 @@ use utoipa_axum::router::OpenApiRouter;
 use super::v1::error::{ApiError, Kind};
 use super::v1::parameters::{self, Declared};
 use super::{
-    Shared, console, guard, keys, origin, prefix, proxy, readyz, readyz_replicas, registry,
-    show_metrics, v1,
+    Shared, console, guard, iceberg, keys, origin, prefix, proxy, readyz, readyz_replicas,
+    registry, show_metrics, v1,
 };
 use jangbu_base::config::Config;
 use jangbu_base::security::acl::Operation;
@@ -38,12 +38,14 @@ pub(super) enum Rule {
     Api,
     /// Authentication. Each handler of the REST Proxy API authorizes its request.
     Proxy,
+    /// Authentication. The Iceberg catalog authorizes each request by its topic.
+    Catalog,
 }
 
 impl Rule {
     /// Whether its routes belong to the HTTP API or the console, which `--no-http-api` turns off.
     pub(super) fn is_api(self) -> bool {
-        matches!(self, Self::Console | Self::Public | Self::Api | Self::Proxy)
+        matches!(self, Self::Console | Self::Public | Self::Api | Self::Proxy | Self::Catalog)
     }
 
     fn is_enabled(self, settings: &Config) -> bool {
@@ -68,6 +70,7 @@ static ROUTES: &[Route] = &[
     ("/registry", Rule::Subjects, || any(registry::serve)),
     ("/registry/", Rule::Subjects, || any(registry::serve)),
     ("/registry/{*path}", Rule::Subjects, || any(registry::serve)),
+    ("/iceberg/{*path}", Rule::Catalog, || any(iceberg::serve)),
     ("/brokers", Rule::Proxy, || get(proxy::brokers)),
     ("/topics", Rule::Proxy, || get(proxy::topics)),
     ("/topics/{topic}", Rule::Proxy, || get(proxy::topic).post(proxy::to_topic)),

@@ -22,6 +22,7 @@ pub(crate) mod produce;
 pub(crate) mod records;
 pub mod security;
 pub(crate) mod session;
+pub(crate) mod tables;
 pub mod topics;
 pub mod transactions;
 mod typed;
@@ -51,6 +52,7 @@ pub(super) fn routes() -> OpenApiRouter<Shared> {
         .merge(produce::routes())
         .merge(records::routes())
         .merge(security::routes())
+        .merge(tables::routes())
         .merge(topics::routes())
         .merge(transactions::routes())
 }

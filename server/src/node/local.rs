@@ -1,4 +1,4 @@
-//! Access to a node from its own process: as a super user for `jangbu serve --apply`, and as a caller of the HTTP API.
+//! Access to a node from its own process: as a super user for `jangbu serve --apply` and tables, and as a caller of the HTTP API.
 //!
 //! It needs no credential, and does not depend on the listeners' protocols or advertised addresses.
 
@@ -26,8 +26,8 @@ use jangbu_kafka::Services;
 /// A handle to a running node. For the `jangbu` binary; not part of the stable API.
 #[derive(Debug, Clone)]
 pub struct Local {
-    broker: Arc<Broker>,
-    status: Arc<Status>,
+    pub(super) broker: Arc<Broker>,
+    pub(super) status: Arc<Status>,
 }
 
 struct Port {

@@ -17,3 +17,5 @@ pub mod top;
 pub mod topic;
 pub mod txn;
 pub mod user;
+
+pub use diagnose::table_statuses;

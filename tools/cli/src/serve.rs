@@ -2,6 +2,7 @@
 
 mod http;
 mod security;
+mod tables;
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -141,6 +142,8 @@ pub struct ServeArgs {
     pub log_filter: String,
     #[command(flatten)]
     pub store: crate::store_args::NodeStoreArgs,
+    #[command(flatten)]
+    pub tables: tables::NodeTableArgs,
     #[command(flatten)]
     pub console: NodeHttpArgs,
     #[command(flatten)]

@@ -51,7 +51,7 @@ impl StoreArgs {
     }
 
     fn apply_with(&self, to: &mut Config, variable: impl Fn(&str) -> Option<String>) {
-        let scheme = to.object_store_scheme().to_owned();
+        let scheme = to.provider_scheme().to_owned();
         // No provider gets the keys of another.
         let variable = |name: &str| {
             let prefix = match scheme.as_str() {

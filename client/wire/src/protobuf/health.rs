@@ -160,6 +160,21 @@ pub struct Vitals {
     pub group_acls: ::core::option::Option<GroupAcls>,
     #[prost(message, optional, tag = "24")]
     pub access: ::core::option::Option<Access>,
+    /// A length-delimited TableProblem for up to 20 tables that this node keeps.
+    #[prost(bytes = "vec", tag = "31")]
+    pub table_problems: ::prost::alloc::vec::Vec<u8>,
+}
+/// An Iceberg table that needs attention.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TableProblem {
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub state: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub reason: ::prost::alloc::string::String,
+    #[prost(bool, tag = "4")]
+    pub can_resume: bool,
 }
 /// Whether one node can authenticate and authorize clients as the cluster expects.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

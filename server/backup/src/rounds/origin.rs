@@ -85,6 +85,11 @@ fn fence_mark(backups: &Backups) -> Vec<u8> {
 }
 
 impl Backups {
+    /// Whether this cluster may be a copy of another, or another one writes its backup.
+    pub fn is_fenced(&self) -> bool {
+        self.directory.is_copy() || self.broker.backup.status().is_some_and(|it| it.is_fenced)
+    }
+
     /// What this node tells the others.
     pub(crate) fn origin(&self) -> Origin {
         if !self.directory.is_copy() {

@@ -9,8 +9,10 @@ use super::Config;
 const CLUSTER_NAME_CHARS_MAX: usize = 64;
 
 /// The first segments of the HTTP port's routes, which a path prefix would shadow.
-pub const ROUTE_ROOTS: [&str; 9] =
-    ["api", "assets", "brokers", "healthz", "metrics", "readyz", "registry", "topics", "ui"];
+pub const ROUTE_ROOTS: [&str; 10] = [
+    "api", "assets", "brokers", "healthz", "iceberg", "metrics", "readyz", "registry", "topics",
+    "ui",
+];
 
 /// Turns an encoded DescribeHealth snapshot into the JSON body of `GET /api/v1/cluster/health`, or says why it cannot.
 pub type HealthEvaluator = fn(&[u8]) -> Result<String, String>;

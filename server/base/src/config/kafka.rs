@@ -16,6 +16,7 @@ mod describe;
 mod effective;
 pub mod fate;
 mod group;
+mod iceberg;
 mod ignored;
 mod internal;
 mod settings;
@@ -47,6 +48,7 @@ pub use group::{
     ASSIGNMENT_INTERVAL, HEARTBEAT_INTERVAL, SESSION_TIMEOUT, check_group, describe_group,
     group_contradictions,
 };
+pub use iceberg::{TableConfig, is_table_config};
 pub use ignored::{ignored_reason, ignored_warning};
 pub use internal::{OFFSETS_TOPIC, SCHEMAS_TOPIC, TRANSACTIONS_TOPIC, is_internal};
 pub use jangbu_engine::records::codec::Compression;

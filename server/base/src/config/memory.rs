@@ -67,6 +67,8 @@ pub struct Sizes {
     pub read_cache: usize,
     /// What is read from the remote tier, beside `memory`.
     pub remote_cache: usize,
+    /// The Iceberg tables that the node keeps, beside `memory`. 0 without a place for them.
+    pub tables: usize,
     /// A bucket on disk: its tables are as large as a memtable, and a read looks at all of them.
     pub bucket: u64,
 }
@@ -97,6 +99,10 @@ impl Sizes {
         };
         let excess = parts(sizes).into_iter().zip(parts(shares));
         sizes.resident += excess.map(|(size, share)| size.saturating_sub(share)).sum::<usize>();
+        if config.keeps_tables() {
+            sizes.tables = (sizes.memory / 2).max(32 * MIB);
+            sizes.resident += sizes.tables;
+        }
         sizes
     }
 
@@ -129,6 +135,7 @@ impl Sizes {
             key_cache: (memory / 8).clamp(MIB, KEY_CACHE_MAX),
             read_cache: (memory / 8).max(2 * MIB),
             remote_cache: (memory / 4).min(REMOTE_CACHE_MAX),
+            tables: 0,
             bucket: (64 * memtable as u64).min(4 << 30),
         }
     }

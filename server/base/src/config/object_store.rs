@@ -6,6 +6,9 @@
 
 use super::{Config, DAY_MS, Error, check};
 
+pub(super) const STORE_FORMS: &str =
+    "file:///DIRECTORY, or s3://, gs:// or az:// with BUCKET[/PREFIX]";
+
 impl Config {
     pub fn uses_s3(&self) -> bool {
         self.object_store.as_ref().is_some_and(|url| url.starts_with("s3://"))
@@ -24,17 +27,19 @@ impl Config {
         let Some(url) = &self.object_store else { return Ok(()) };
         // `memory://` exists only in tests and the simulation.
         let is_valid = is_url(url, &["file:///", "s3://", "gs://", "az://", "memory://"]);
-        let forms = "file:///DIRECTORY, or s3://, gs:// or az:// with BUCKET[/PREFIX]";
-        check(is_valid, "object_store", &shown(url), forms)?;
-        match self.object_store_scheme() {
-            "s3" | "gs" | "az" => self.validate_server(),
-            _ => Ok(()),
-        }
+        check(is_valid, "object_store", &shown(url), STORE_FORMS)?;
+        if is_server(scheme(url)) { self.validate_server() } else { Ok(()) }
     }
 
     /// Empty without a store.
     pub fn object_store_scheme(&self) -> &str {
-        self.object_store.as_deref().and_then(|url| url.split_once(':')).unwrap_or_default().0
+        scheme(self.object_store.as_deref().unwrap_or_default())
+    }
+
+    /// The scheme of the store that the keys are for: the object store's, or else the table store's. Empty if neither is on a server.
+    pub fn provider_scheme(&self) -> &str {
+        let urls = [&self.object_store, &self.table_store].into_iter().flatten();
+        urls.map(|url| scheme(url)).find(|scheme| is_server(scheme)).unwrap_or_default()
     }
 
     fn validate_server(&self) -> Result<(), Error> {
@@ -83,7 +88,15 @@ impl Config {
     }
 }
 
-fn is_url(url: &str, schemes: &[&str]) -> bool {
+pub(super) fn scheme(url: &str) -> &str {
+    url.split_once(':').unwrap_or_default().0
+}
+
+pub(super) fn is_server(scheme: &str) -> bool {
+    matches!(scheme, "s3" | "gs" | "az")
+}
+
+pub(super) fn is_url(url: &str, schemes: &[&str]) -> bool {
     let mut rests = schemes.iter().filter_map(|scheme| url.strip_prefix(scheme));
     rests.any(|rest| !rest.is_empty()) && !may_hold_secret(url)
 }
@@ -92,7 +105,7 @@ fn may_hold_secret(url: &str) -> bool {
     url.contains(['?', '#']) || (url.contains('@') && !url.starts_with("file:///"))
 }
 
-fn shown(url: &str) -> String {
+pub(super) fn shown(url: &str) -> String {
     if may_hold_secret(url) {
         return "a URL with credentials, a query or a fragment".to_owned();
     }

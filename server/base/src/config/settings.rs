@@ -281,6 +281,27 @@ pub struct Config {
     #[serde(deserialize_with = "units::duration_ms")]
     pub backup_keep_hourly_ms: u64,
 
+    /// Where the brokers keep Iceberg tables, each at `URL/TOPIC`: a URL like `object_store`, whose keys and endpoint it uses. Default: none.
+    pub table_store: Option<String>,
+    /// An Iceberg REST catalog that holds the tables instead. Default: none.
+    pub table_catalog: Option<String>,
+    /// The warehouse to ask the catalog for. Default: the catalog's.
+    pub table_catalog_warehouse: Option<String>,
+    /// The namespace of the tables in the catalog. Default `jangbu`.
+    pub table_catalog_namespace: Option<String>,
+    /// A file with a bearer token for the catalog.
+    pub table_catalog_token_file: Option<PathBuf>,
+    /// The OAuth2 client id for the catalog.
+    pub table_catalog_client_id: Option<String>,
+    /// A file with its client secret.
+    pub table_catalog_client_secret_file: Option<PathBuf>,
+    /// The OAuth2 token endpoint. Default: the catalog's.
+    pub table_catalog_token_url: Option<String>,
+    /// The OAuth2 scope to request.
+    pub table_catalog_scope: Option<String>,
+    /// The AWS service for which requests to the catalog are signed, in `object_store_region`.
+    pub table_catalog_sigv4: Option<String>,
+
     /// Whether `jangbu serve` translates the `KAFKA_*` variables of the Apache, Confluent and Bitnami images. Default: only in
     /// the container image, with a new data directory or one that has translated before.
     pub kafka_variables: Option<bool>,
@@ -395,6 +416,16 @@ impl Default for Config {
             backup_interval_ms: 30_000,
             backup_retention_ms: 7 * DAY_MS,
             backup_keep_hourly_ms: 0,
+            table_store: None,
+            table_catalog: None,
+            table_catalog_warehouse: None,
+            table_catalog_namespace: None,
+            table_catalog_token_file: None,
+            table_catalog_client_id: None,
+            table_catalog_client_secret_file: None,
+            table_catalog_token_url: None,
+            table_catalog_scope: None,
+            table_catalog_sigv4: None,
             kafka_variables: None,
             kafka_ignore: Vec::new(),
             broker_configs: BTreeMap::new(),

@@ -41,6 +41,8 @@ pub const SESSION_GROUPS: u32 = 13;
 pub const RESTORED_VOTERS: u32 = 13;
 /// The first version whose links own groups, and store waivers.
 pub const LINK_CLAIMS: u32 = 14;
+/// The first version whose brokers keep Iceberg tables, and relay requests as the node itself.
+pub const TABLES: u32 = 14;
 
 /// The version in a stored snapshot, where version 1 has set none.
 pub fn decode(field: u32) -> u32 {

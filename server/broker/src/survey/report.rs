@@ -209,6 +209,7 @@ fn vitals(broker: &Broker, sizes: Option<Vec<TopicSize>>, unreachable: Vec<i32>)
         links: links.iter().flat_map(prost::Message::encode_length_delimited_to_vec).collect(),
         group_acls: Some(group_acls(broker)),
         access: Some(access(broker)),
+        table_problems: crate::tables::encode_problems(broker),
     }
 }
 

@@ -110,6 +110,7 @@ pub async fn create(
         .collect();
     let configs = configs::normal(Scope::Topic, configs);
     crate::configs::check_tiering(broker, topic.name, &BTreeMap::new(), &configs)?;
+    crate::tables::check_change(broker, access, topic.name, &BTreeMap::new(), &configs)?;
     let partitions = assignments(broker, topic)?;
     let replication_factor = partitions.first().map_or(0, Vec::len);
     let count = partitions.len();

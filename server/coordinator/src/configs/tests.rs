@@ -30,7 +30,7 @@ const IGNORED: [&str; 6] = [
 ];
 
 /// Configs without a typed form, and the file under `server/` that tests their effect.
-const TESTED_ELSEWHERE: [(&str, &str); 12] = [
+const TESTED_ELSEWHERE: [(&str, &str); 16] = [
     ("cordoned.log.dirs", "tests/node/cordon.rs"),
     ("jangbu.auto.balance.enable", "../tools/tests/tools/cluster/balance.rs"),
     ("follower.replication.throttled.rate", "tests/node/healing.rs"),
@@ -39,6 +39,10 @@ const TESTED_ELSEWHERE: [(&str, &str); 12] = [
     ("jangbu.scrub.interval.ms", "tests/clients/cluster/rig.py"),
     ("jangbu.scrub.rate.bytes.per.second", "tests/clients/cluster/rig.py"),
     ("jangbu.storage.payload.files", "tests/node/at_rest.rs"),
+    ("jangbu.table", "../tools/tests/tools/hosted_tables.rs"),
+    ("jangbu.table.interval.ms", "../tools/tests/tools/hosted_tables.rs"),
+    ("jangbu.table.resume", "../tools/tests/tools/hosted_tables.rs"),
+    ("jangbu.table.retention.ms", "../tools/tests/tools/hosted_tables.rs"),
     ("max.connection.creation.rate", "tests/node/connection_limits.rs"),
     ("max.connections", "tests/node/connection_limits.rs"),
     ("max.connections.per.ip", "tests/node/connection_limits.rs"),

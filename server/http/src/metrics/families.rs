@@ -5,7 +5,7 @@
 use super::page::{Kind, Page, plain, seconds};
 use super::{
     Sources, backup, clients, errors, groups, health, links, repair, security, shares, space,
-    topics, transactions,
+    tables, topics, transactions,
 };
 use jangbu_base::resources::metrics::{LookupResult, index};
 use jangbu_base::resources::quotas::Kind as Quota;
@@ -43,6 +43,7 @@ pub(super) fn all() -> impl Iterator<Item = &'static Family> {
         repair::FAMILIES,
         backup::FAMILIES,
         links::FAMILIES,
+        tables::FAMILIES,
     ];
     lists.into_iter().flatten()
 }

@@ -16,6 +16,7 @@ pub(super) fn encode(operation: &str, Caller { principal, host }: &Caller) -> Re
         user: principal.name().to_owned(),
         groups: principal.groups().map(Groups::encode),
         host: host.to_string(),
+        is_node: principal.is_node(),
         ..Relay::default()
     }
 }
@@ -25,7 +26,9 @@ pub(super) fn decode(relay: &Relay) -> Result<(&str, Caller), ApiError> {
     let host = relay.host.parse().map_err(|_| ApiError::internal("a relay has no client host"))?;
     let operation = relay.operation.strip_prefix(WITH_GROUPS).unwrap_or(&relay.operation);
     let groups = relay.groups.as_deref().map(Groups::decode);
-    Ok((operation, Caller { principal: Principal::with_groups(&relay.user, groups), host }))
+    let principal =
+        if relay.is_node { Principal::node() } else { Principal::with_groups(&relay.user, groups) };
+    Ok((operation, Caller { principal, host }))
 }
 
 #[cfg(test)]

@@ -13,6 +13,7 @@ pub(super) static OPERATIONS: &[Entry] = &[
     entry::<crate::v1::configs::DescribeBroker>(),
     entry::<crate::v1::load::SampleLoad>(),
     entry::<crate::v1::produce::append::Append>(),
+    entry::<crate::v1::tables::ReadTables>(),
     entry::<crate::v1::topics::contents::ReadContents>(),
     entry::<crate::v1::topics::offsets::FindTimes>(),
     entry::<crate::v1::topics::offsets::ReadBounds>(),

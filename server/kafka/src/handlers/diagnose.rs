@@ -1,11 +1,11 @@
-//! Diagnose (10007), version 0, a jangbu extension: the lag in seconds of this node's groups, or a sample of its load.
+//! Diagnose (10007), version 0, a jangbu extension: the lag in seconds of this node's groups, the status of its tables, or a sample of its load.
 //!
 //! The request and the response are the JSON of `server/diagnostics/src/lib.rs`.
 
 use std::sync::Arc;
 
 use jangbu_broker::topics::Refusal;
-use jangbu_broker::{Broker, load};
+use jangbu_broker::{Broker, load, tables};
 use jangbu_diagnostics::{Failure, Request, Response};
 use serde::Serialize;
 
@@ -27,6 +27,7 @@ pub(crate) async fn handle(broker: Arc<Broker>, call: Call) -> Result<Answer, Re
         }
         Request::Groups => encode(Ok(coordinators.group_lags(access).await)),
         Request::Load(sampling) => encode(load::sample(&broker, access, sampling).await),
+        Request::Tables => encode(Ok(tables::report(&broker, access))),
     };
     let body = body.map_err(|error| call.unencodable(error))?;
     Ok(Answer::Now(Some(call.respond_raw([body.into()], call.version)?)))

@@ -1,4 +1,4 @@
-//! Gives mirrors the configs that are in effect on the source, and groups theirs. Placement and tiering stay local.
+//! Gives mirrors the configs that are in effect on the source, and groups theirs. Placement, tiering and tables stay local.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,6 +25,7 @@ const TIMESTAMP_DIFFERENCE: &str = "message.timestamp.difference.max.ms";
 fn is_local(name: &str) -> bool {
     name.starts_with("remote.")
         || name.starts_with("local.")
+        || configs::is_table_config(name)
         || name.ends_with(".throttled.replicas")
 }
 

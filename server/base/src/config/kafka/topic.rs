@@ -33,6 +33,10 @@ static CONFIGS: &[ConfigDef] = rows! {
     "jangbu.key.payload.validation" Boolean "false" () rw "Whether each record key must be valid under its schema; JSON and XML without a schema id are validated against the latest version of the subject.";
     "jangbu.storage.compression" String "zstd" (one "zstd" "none") rw "Codec with which uncompressed batches are stored and replicated; consumers receive them as they were produced.";
     "jangbu.storage.compression.level" Int "1" (-7, 19) rw "zstd level for jangbu.storage.compression; lower is faster. With any level but 1, the leader compresses large batches before it replicates them.";
+    "jangbu.table" String "none" (one "none" "append" "latest") rw "Whether the brokers keep the topic as an Iceberg table: with a row for each record (append), or for each key of a compacted topic (latest).";
+    "jangbu.table.interval.ms" Int "30000" (100, 86400000) rw "Time between the commits of the topic's table, in ms.";
+    "jangbu.table.resume" String "" () rw "The token of the stop or gap from which the topic's table continues; jangbu table resume sets it.";
+    "jangbu.table.retention.ms" Long "-1" (min -1) rw "Age at which whole days are dropped from an append table, in ms; -1 keeps all rows.";
     "jangbu.validate.compressed" Boolean "true" () rw "Whether each compressed batch is decompressed to validate its record count, offsets and timestamps; if false, a plausible batch header is trusted.";
     "jangbu.value.payload.validation" Boolean "false" () rw "Whether each record value must be valid under its schema; JSON and XML without a schema id are validated against the latest version of the subject.";
     "leader.replication.throttled.replicas" List "" (replicas) rw "Leader replicas whose replication is throttled: partition:broker pairs or *.";
@@ -124,6 +128,10 @@ static POLICIES: &[Policy] = policies! {
     "jangbu.key.payload.validation" Acts Accept::Any, "keys that do not match their schema are rejected";
     "jangbu.storage.compression" Acts Accept::Any, "uncompressed batches are compressed at rest";
     "jangbu.storage.compression.level" Acts Accept::Any, "applies when batches are compressed at rest";
+    "jangbu.table" Acts Accept::Any, "the leader of partition 0 keeps an Iceberg table of the topic";
+    "jangbu.table.interval.ms" Acts Accept::Any, "sets how often the table is committed";
+    "jangbu.table.resume" Acts Accept::Any, "a table continues after the stop or gap with this token";
+    "jangbu.table.retention.ms" Acts Accept::Any, "older days are dropped from the table";
     "jangbu.validate.compressed" Acts Accept::Any, "compressed batches are decompressed and their records validated";
     "jangbu.value.payload.validation" Acts Accept::Any, "values that do not match their schema are rejected";
     "leader.replication.throttled.replicas" Acts Accept::Any, "selects which replicas being added are throttled; an empty list selects all";

@@ -11,6 +11,7 @@ import { formatBytes, formatLabel, plural } from '../../lib/format';
 import { links, useName } from '../../lib/url';
 import { ConfigEditor } from '../configs/ConfigEditor';
 import { MirrorNotice } from './MirrorNotice';
+import { TableCard } from './TableCard';
 import { TopicBadges } from './TopicBadges';
 import { TrimDialog } from './TrimDialog';
 
@@ -114,6 +115,7 @@ export function TopicPage() {
         {(data) => (
           <>
             {data.mirror && <MirrorNotice mirror={data.mirror} />}
+            <TableCard topic={data.name} />
             <Tabs label="Topic" tabs={tabs} />
             <Outlet key={data.id} context={data} />
           </>
