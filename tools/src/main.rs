@@ -15,6 +15,8 @@ mod ownership;
 mod recover;
 mod restore;
 mod serve;
+#[cfg(feature = "parquet")]
+mod table;
 
 use std::process::ExitCode;
 
@@ -77,6 +79,12 @@ async fn run(cli: &Cli) -> anyhow::Result<()> {
         Command::Cluster(command) => cluster::run(command, cli.json).await,
         Command::Backup(command) => backup::run(command, cli.json).await,
         Command::Link(command) => link::run(command, cli.json).await,
+        #[cfg(feature = "parquet")]
+        Command::Table(command) => table::run(command, cli.json).await,
+        #[cfg(not(feature = "parquet"))]
+        Command::Table(_) => anyhow::bail!(BadUsage(
+            "this build of jangbu does not support Iceberg tables; build it with the feature `parquet`"
+        )),
         Command::Restore(args) => restore::run(args, cli.json).await,
         Command::Group(GroupCommand::Redrive(args)) => redrive::run(args, cli.json).await,
         Command::Group(command) => group::run(command, cli.json).await,

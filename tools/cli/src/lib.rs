@@ -36,6 +36,7 @@ pub mod schema;
 mod security;
 mod serve;
 mod store_args;
+pub mod table;
 pub mod top;
 mod topic;
 pub mod txn;
@@ -70,7 +71,7 @@ Exit codes:
   2  invalid command line
   3  no broker is reachable, or no schema registry
   4  invalid row or schema in the input
-  5  topic, partition, group, transaction, key, schema, user, ACL, quota, broker, cluster, link or restore point not found
+  5  topic, partition, group, transaction, key, schema, user, ACL, quota, broker, cluster, link, table or restore point not found
   6  timed out waiting for a response or acknowledgement, or a transaction timed out
 
 Named clusters are defined in ~/.config/jangbu/clusters.toml (or the file named by JANGBU_CLUSTERS):
@@ -146,6 +147,9 @@ pub enum Command {
     /// Mirror another cluster with the same offsets, to migrate from it or to keep a standby.
     #[command(subcommand)]
     Link(link::LinkCommand),
+    /// Keep a topic as an Iceberg table.
+    #[command(subcommand)]
+    Table(table::TableCommand),
     /// Build a new cluster from a backup.
     Restore(Box<restore::RestoreArgs>),
     /// List, describe and delete consumer and share groups, and reset their offsets.

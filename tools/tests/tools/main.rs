@@ -32,6 +32,8 @@ mod everyday;
 mod fail_closed;
 mod gaps;
 mod healing;
+#[cfg(feature = "parquet")]
+mod hosted_tables;
 mod incident;
 mod init;
 mod link;
@@ -47,6 +49,10 @@ mod schema;
 mod schema_records;
 mod security;
 mod service;
+#[cfg(feature = "parquet")]
+mod table;
+#[cfg(feature = "parquet")]
+mod table_faults;
 #[cfg(feature = "dashboard")]
 mod top;
 mod transactions;

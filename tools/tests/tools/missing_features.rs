@@ -12,6 +12,7 @@ fn a_missing_feature_is_named() {
     let cases = [
         ("produce t in.parquet", "parquet", cfg!(feature = "parquet")),
         ("consume t --to out.parquet", "parquet", cfg!(feature = "parquet")),
+        ("table sync t --to lake", "parquet", cfg!(feature = "parquet")),
         ("produce t in.xls", "spreadsheets", cfg!(feature = "spreadsheets")),
         ("top --once", "dashboard", cfg!(feature = "dashboard")),
     ];

@@ -151,9 +151,11 @@ impl Rest {
             let action = format!("read the config of the catalog {}", routes::base(&self.url));
             let response = self.send(&url, None).await?;
             let config = response.json(&action).map_err(|error| match error {
-                Error::Invalid(text) if response.status == StatusCode::NOT_FOUND => Error::Invalid(
-                    format!("{text}; check the warehouse, and that the URL ends before /v1"),
-                ),
+                Error::Invalid(text) if matches!(response.status.as_u16(), 400 | 404) => {
+                    Error::Invalid(format!(
+                        "{text}; check the warehouse, and that the URL ends before /v1"
+                    ))
+                }
                 error => error,
             })?;
             Routes::new(&self.url, &config, &self.namespace)
