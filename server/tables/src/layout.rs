@@ -22,7 +22,7 @@ const TIMESTAMP: i32 = 3;
 pub(crate) const KEY: i32 = 4;
 pub(crate) const KEY_BYTES: i32 = 5;
 pub(crate) const CHECKSUM: i32 = 14;
-const KEY_DECODED: i32 = 15;
+const KEY_DECODED: i32 = 16;
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -66,7 +66,7 @@ pub(crate) fn header_field() -> Field {
     Field::new(11, "element", Type::Struct(parts))
 }
 
-fn record_fields() -> [Field; 11] {
+fn record_fields() -> [Field; 12] {
     [
         Field::new(PARTITION, "_kafka_partition", Type::Int),
         Field::new(OFFSET, "_kafka_offset", Type::Long),
@@ -79,6 +79,7 @@ fn record_fields() -> [Field; 11] {
         Field::new(9, "_kafka_tombstone", Type::Boolean),
         Field::new(10, "_kafka_headers", Type::List(Box::new(header_field()))),
         Field::new(CHECKSUM, "_kafka_checksum", Type::Int),
+        Field::new(15, "_kafka_schema_id", Type::Int),
     ]
 }
 

@@ -21,7 +21,7 @@ use decoder::{Decoder, Framed};
 use jangbu_client_core::Received;
 use jangbu_columns::Field;
 use jangbu_external::resolver::{Resolver, unframe};
-use jangbu_schemas::frame::{KEY_HEADER, VALUE_HEADER};
+use jangbu_schemas::frame::{KEY_HEADER, Tag, VALUE_HEADER};
 
 use crate::layout::{self, Layout};
 use crate::{Error, Mode, Result};
@@ -63,6 +63,7 @@ struct Chunk {
     header_names: StringBuilder,
     header_values: BinaryBuilder,
     checksums: Int32Builder,
+    schema_ids: Int32Builder,
     has_decoded_key: Vec<bool>,
     days: Vec<Option<i32>>,
     /// Of the records, which bounds what the columns above hold.
@@ -138,10 +139,8 @@ impl Rows {
             Err(_) => key = Ok(None),
         }
         let is_valid = self.append(received, checksum, &key, &value);
-        let rows = self.chunk.days.len();
-        let is_large = self.chunk.bytes >= CHUNK_BYTES
-            || rows.is_multiple_of(16) && self.keys.bytes() + self.values.bytes() >= CHUNK_BYTES;
-        if rows >= CHUNK_ROWS || is_large {
+        let bytes = self.chunk.bytes.max(self.keys.bytes() + self.values.bytes());
+        if self.chunk.days.len() >= CHUNK_ROWS || bytes >= CHUNK_BYTES {
             self.seal().map_err(Error::unwritable)?;
         }
         Ok(is_valid)
@@ -185,6 +184,10 @@ impl Rows {
         chunk.value.push(raw, value_outcome.is_ok());
         chunk.tombstones.append_value(record.value.is_none());
         chunk.checksums.append_value(checksum);
+        chunk.schema_ids.append_option(match value {
+            Ok(Some((Tag::Id(id), _))) => Some(*id),
+            _ => None,
+        });
         chunk.bytes += record.key.as_ref().map_or(0, |key| key.len());
         chunk.bytes += record.value.as_ref().map_or(0, |value| value.len());
         chunk.header_counts.push(record.headers.len());
@@ -248,7 +251,7 @@ impl Rows {
 
 impl Chunk {
     /// In the order of the layout.
-    fn finish(&mut self) -> Result<[ArrayRef; 11], ArrowError> {
+    fn finish(&mut self) -> Result<[ArrayRef; 12], ArrowError> {
         let header = layout::header_field();
         let parts: Vec<ArrayRef> =
             vec![Arc::new(self.header_names.finish()), Arc::new(self.header_values.finish())];
@@ -270,6 +273,7 @@ impl Chunk {
             Arc::new(self.tombstones.finish()),
             Arc::new(headers),
             Arc::new(self.checksums.finish()),
+            Arc::new(self.schema_ids.finish()),
         ])
     }
 }

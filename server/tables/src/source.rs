@@ -68,7 +68,8 @@ impl Survey {
         let (ends, unused) = client.ends_with_gaps(&places, Isolation::Committed).await?;
         let unused = places.iter().map(|place| unused.of(place).clone()).collect();
         // A transaction can still be open after its first records were deleted.
-        let ends = all(ends)?.into_iter().zip(&starts).map(|(end, start)| end.max(*start)).collect();
+        let ends =
+            all(ends)?.into_iter().zip(&starts).map(|(end, start)| end.max(*start)).collect();
         Ok(Self { time_ms, topic_id: found.id(), starts, ends, unused })
     }
 

@@ -55,8 +55,8 @@ impl Site {
         Self { node, client, producer, lake: Memory::new(), settings, expected: Vec::new(), random }
     }
 
-    fn table(&self, lake: &Memory) -> Table {
-        let destination = Destination::Directory(lake.store());
+    fn table(&self) -> Table {
+        let destination = Destination::Directory(self.lake.store());
         Table::new(self.client.clone(), Err("none".into()), destination, self.settings.clone())
     }
 
@@ -92,13 +92,13 @@ impl Site {
         }
     }
 
-    async fn try_sync(&self, lake: &Memory) -> Result<TableStatus, Error> {
-        let table = self.table(lake);
+    async fn try_sync(&self) -> Result<TableStatus, Error> {
+        let table = self.table();
         table.sync(Until::CaughtUp, &CancellationToken::new()).await.map(|()| table.status())
     }
 
     async fn sync(&self, context: &str) {
-        let status = self.try_sync(&self.lake).await.unwrap();
+        let status = self.try_sync().await.unwrap();
         assert_eq!(rows(&self.lake), self.expected, "{context}");
         let expected = (TableState::Current, self.expected.len() as u64, 0);
         assert_eq!((status.state, status.rows, status.lag_records), expected, "{context}");
@@ -107,10 +107,10 @@ impl Site {
     /// The table stops without a change, and has the expected rows after a resume.
     async fn stops(&self, reason: &str) {
         let before = self.lake.names();
-        let error = self.try_sync(&self.lake).await.unwrap_err();
+        let error = self.try_sync().await.unwrap_err();
         assert!(matches!(&error, Error::Stopped(text) if text.contains(reason)), "{error}");
         assert_eq!(self.lake.names(), before);
-        let table = self.table(&self.lake);
+        let table = self.table();
         assert_eq!(table.inspect().await.unwrap().state, TableState::Stopped);
         assert_eq!((table.resume().await.unwrap(), table.resume().await.unwrap()), (true, false));
         self.sync(reason).await;
@@ -132,27 +132,29 @@ async fn connect(node: &Node) -> (Client, Producer) {
 
 /// The sync that follows creates the table, or commits, merges, expires and deletes. It is cut at each write in turn.
 async fn survives_a_fault_at_each_write(site: &Site) -> usize {
+    let lake = &site.lake;
+    let before = lake.fork();
     for step in 0.. {
         for fault in [Fault::Hang, Fault::LoseReply] {
-            let (lake, writes, hit) =
-                (site.lake.fork(), AtomicUsize::new(0), Arc::new(Notify::new()));
-            let (faulty, notify) = (lake.view(), Arc::clone(&hit));
-            faulty.set_hook(move |op, _| {
+            lake.names().iter().for_each(|name| lake.remove(name));
+            before.names().iter().for_each(|name| lake.write(name, before.read(name).unwrap()));
+            let (writes, hit) = (Arc::new(AtomicUsize::new(0)), Arc::new(Notify::new()));
+            let (count, notify) = (Arc::clone(&writes), Arc::clone(&hit));
+            lake.set_hook(move |op, _| {
                 let is_write = matches!(op, Op::Put | Op::Delete);
-                if is_write && writes.fetch_add(1, Ordering::Relaxed) == step {
+                if is_write && count.fetch_add(1, Ordering::Relaxed) == step {
                     notify.notify_one();
                     return fault;
                 }
                 Fault::None
             });
             tokio::select! {
-                result = site.try_sync(&faulty) => drop(result.unwrap()),
-                () = hit.notified(), if fault == Fault::Hang => drop(site.try_sync(&lake).await.unwrap()),
+                result = site.try_sync() => drop(result.unwrap()),
+                () = hit.notified(), if fault == Fault::Hang => drop(site.try_sync().await.unwrap()),
             }
-            assert_eq!(rows(&lake), site.expected, "{fault:?} at write {step}");
-            if fault == Fault::LoseReply
-                && futures_util::FutureExt::now_or_never(hit.notified()).is_none()
-            {
+            assert_eq!(rows(lake), site.expected, "{fault:?} at write {step}");
+            if writes.load(Ordering::Relaxed) <= step {
+                lake.set_hook(|_, _| Fault::None);
                 return step;
             }
         }
@@ -182,16 +184,16 @@ async fn two_writers_with_late_and_failing_requests_agree_with_the_topic() {
     for mode in [Mode::Append, Mode::Latest] {
         let mut site = Site::start(mode, "").await;
         let stop = CancellationToken::new();
-        let writers = [1, 2].map(|seed| {
-            let (lake, random) = (site.lake.view(), Mutex::new(StdRng::seed_from_u64(seed)));
-            lake.set_hook(move |_, _| match random.lock().unwrap().random_range(0..200) {
-                0 => Fault::Fail,
-                1 => Fault::LoseReply,
-                2 => Fault::Late(Duration::from_millis(300)),
-                3..8 => Fault::Delay(Duration::from_millis(300)),
-                _ => Fault::None,
-            });
-            let (table, stop) = (site.table(&lake), stop.clone());
+        let random = Mutex::new(StdRng::seed_from_u64(1));
+        site.lake.set_hook(move |_, _| match random.lock().unwrap().random_range(0..200) {
+            0 => Fault::Fail,
+            1 => Fault::LoseReply,
+            2 => Fault::Late(Duration::from_millis(300)),
+            3..8 => Fault::Delay(Duration::from_millis(300)),
+            _ => Fault::None,
+        });
+        let writers = [site.table(), site.table()].map(|table| {
+            let stop = stop.clone();
             tokio::spawn(async move { table.sync(Until::Stopped, &stop).await })
         });
         while metadata(&site.lake).is_none_or(|(version, _)| version < 40) {
@@ -208,6 +210,7 @@ async fn two_writers_with_late_and_failing_requests_agree_with_the_topic() {
         for writer in writers {
             assert!(writer.await.unwrap().err().is_none_or(|error| error.is_transient()));
         }
+        site.lake.set_hook(|_, _| Fault::None);
         site.sync("after two writers").await;
     }
 }
@@ -286,12 +289,12 @@ async fn a_gap_is_reported_until_it_is_accepted() {
     site.send("a", Some("read too"), 0).await;
     site.node.ok(&["topic", "trim", &format!("t:{partition}"), "--before-offset", "2"]);
     for _ in 0..2 {
-        let status = site.try_sync(&site.lake).await.unwrap();
+        let status = site.try_sync().await.unwrap();
         let gaps: Vec<_> = status.gaps.iter().map(|gap| gap.from..gap.to).collect();
         assert_eq!((status.state, gaps.len(), gaps.first()), (TableState::Gap, 1, Some(&(1..2))));
         assert_eq!(rows(&site.lake), site.expected);
     }
-    assert!(site.table(&site.lake).resume().await.unwrap());
+    assert!(site.table().resume().await.unwrap());
     site.sync("after the gap").await;
 }
 
@@ -315,7 +318,7 @@ async fn a_deleted_key_leaves_every_file_of_an_idle_table() {
     };
     assert_eq!(holders(), 2);
     site.producer.send("t", Record::tombstone("zz-ada")).await.unwrap().await.unwrap();
-    let (table, stop) = (site.table(&site.lake), CancellationToken::new());
+    let (table, stop) = (site.table(), CancellationToken::new());
     tokio::select! {
         result = table.sync(Until::Stopped, &stop) => panic!("{result:?}"),
         () = until_async(LIMIT, "the erasure", async || holders() == 0) => {}
@@ -326,12 +329,15 @@ async fn a_deleted_key_leaves_every_file_of_an_idle_table() {
 
 #[tokio::test]
 async fn a_table_that_may_have_missed_a_tombstone_is_filled_again() {
-    let configs = "--config max.compaction.lag.ms=1000 --config delete.retention.ms=1";
+    let configs = "--config max.compaction.lag.ms=1 --config delete.retention.ms=1";
     let mut site = Site::start(Mode::Latest, configs).await;
     site.send("a", Some("deleted"), 0).await;
     site.send("b", Some("kept"), 0).await;
     site.sync("with the key").await;
+    site.node.ok(&["config", "set", "broker", "every", "log.cleaner.backoff.ms=10"]);
     site.send("a", None, 0).await;
+    // The last record of a partition is never compacted.
+    site.produce(20).await;
     until_async(LIMIT, "compaction", async || {
         !site.node.ok(&["consume", "t", "--from-beginning", "--format", "json"]).contains(r#""a""#)
     })
@@ -347,7 +353,7 @@ async fn memory_bounds_the_keys_and_retention_drops_days() {
         site.sync("within the bound").await;
         site.send(key, Some("v"), 0).await;
     }
-    let error = site.try_sync(&site.lake).await.unwrap_err();
+    let error = site.try_sync().await.unwrap_err();
     assert!(error.to_string().contains("more than 3 keys"), "{error}");
 
     let mut site = Site::start(Mode::Append, "").await;
@@ -364,7 +370,7 @@ async fn files_and_metadata_follow_the_size_of_a_long_history() {
     for mode in [Mode::Append, Mode::Latest] {
         let mut site = Site::start(mode, "").await;
         site.settings.keep_snapshots = Duration::from_millis(500);
-        let (table, stop) = (Arc::new(site.table(&site.lake)), CancellationToken::new());
+        let (table, stop) = (Arc::new(site.table()), CancellationToken::new());
         let writer = tokio::spawn({
             let (table, stop) = (Arc::clone(&table), stop.clone());
             async move { table.sync(Until::Stopped, &stop).await }
