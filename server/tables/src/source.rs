@@ -119,6 +119,9 @@ pub(crate) fn consumer(client: &Client, settings: &Settings) -> Consumer {
         .with_offset_reset(OffsetReset::Error)
         .with_prefetch_bytes_max(prefetch)
         .with_bytes_max(i32::try_from(prefetch / 2).unwrap_or(i32::MAX))
+        // A fetch for each batch would slow down the producers of a busy topic.
+        .with_bytes_min(256 << 10)
+        .with_wait_max(settings.interval.min(Duration::from_millis(100)))
         .with_max_poll_records(4096);
     client.consumer(config)
 }

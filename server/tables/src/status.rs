@@ -19,8 +19,8 @@ pub(crate) struct Report {
     pub(crate) complete_ms: Option<i64>,
     /// Whether it is a stop, and the reason.
     pub(crate) failure: Option<(bool, String)>,
-    /// The table and its current snapshot.
-    identity: (String, Option<i64>),
+    /// The table and its last sequence number, which a resume raises.
+    identity: (String, i64),
 }
 
 impl Report {
@@ -33,7 +33,7 @@ impl Report {
         status.rows = head.rows().unsigned_abs();
         status.files = head.files().count() as u64;
         status.bytes = head.files().map(|file| file.bytes.unsigned_abs()).sum();
-        self.identity = (metadata.table_uuid.clone(), metadata.current_snapshot_id);
+        self.identity = (metadata.table_uuid.clone(), metadata.last_sequence_number);
         if let Some(position) = &head.position {
             status.undecodable = position.undecodable;
             self.complete_ms = self.complete_ms.max(Some(position.complete_ms));
@@ -67,11 +67,11 @@ impl Report {
         if status.lag_records > 0 || self.failure.is_some() || is_behind {
             status.lag_seconds = waited_ms.unsigned_abs() / 1000;
         }
-        let (uuid, snapshot) = &self.identity;
+        let (uuid, sequence) = &self.identity;
         let token = |of: String| Some(format!("{:08x}", crc32c::crc32c(of.as_bytes())));
         (status.state, status.reason) = match (&self.failure, status.gaps.first()) {
             (Some((true, reason)), _) => {
-                status.resume_token = token(format!("{uuid} {snapshot:?}"));
+                status.resume_token = token(format!("{uuid} {sequence}"));
                 (TableState::Stopped, Some(reason.clone()))
             }
             (Some((false, reason)), _) => (TableState::Failing, Some(reason.clone())),

@@ -86,7 +86,7 @@ impl Table {
         };
         tokio::select! {
             result = self.retry(until, stop) => result,
-            () = overdue => Ok(()),
+            () = overdue => Err(Error::Unavailable("the last commit timed out; the next sync reads its records again".into())),
         }
     }
 
