@@ -1473,7 +1473,7 @@ export interface components {
             software: string | null;
             /**
              * Format: double
-             * @description How long quotas have delayed it.
+             * @description The delays that quotas have imposed on it, including one that is not over.
              */
             throttled_seconds: number;
         };

@@ -139,7 +139,10 @@ function offsetColumns({ offsets, members, trend, protocol }: Group): Column<Gro
       value: (row) => row.lag_seconds,
       cell: (row) => (
         <>
-          <span className="optional"><FindingBadges findings={row.findings} /></span> {formatSeconds(row.lag_seconds)}
+          <span className="optional">
+            <FindingBadges findings={row.findings} />
+          </span>{' '}
+          {formatSeconds(row.lag_seconds)}
         </>
       ),
     },

@@ -39,7 +39,9 @@ function Report({ log, disks, tier, backups, copies, notes, unchecked }: Erasure
   return (
     <>
       <Deadlines places={{ 'the log': log, disks, 'the tier': tier, backups }} />
-      {copies.length === 0 && <p>No copies were found in the dead letters and mirrors that could be checked.</p>}
+      {copies.length === 0 && (
+        <p>No copies were found in the dead letters and mirrors that could be checked.</p>
+      )}
       {/* The description has the kind, the name and the count. */}
       {copies.map(({ description, remedy, disks, backups }) => (
         <Alert key={description} tone="warning">
