@@ -102,8 +102,8 @@ mod tests {
 
     #[test]
     fn subvolumes_have_one_device_and_a_mount_point_may_have_spaces() {
-        let mounts = "31 1 0:35 /root / rw shared:1 - btrfs /dev/sda2 rw\n\
-                      3 31 0:35 /home /mnt/a\\040-\\040b rw - btrfs /dev/sda2 rw\n";
+        let mounts = "31 1 0:35 /@ / rw shared:1 - btrfs /dev/sda2 rw\n\
+                      3 31 0:35 /@data /mnt/a\\040-\\040b rw - btrfs /dev/sda2 rw\n";
         let [root, other] = ["31", "3"].map(|id| Mount::find(mounts, id).unwrap());
         assert_eq!(root.number, other.number);
         assert_eq!(other.point, "/mnt/a - b");
