@@ -61,7 +61,11 @@ fn a_group_is_made_listed_described_and_deleted() {
     let name = &*broker.name;
     assert_eq!(listed(&broker), None);
     reset(&broker, &["--to-offset", "3"]);
-    let group = listed(&broker).unwrap();
+    let mut group = listed(&broker).unwrap();
+    // `incident.rs` tests the lag, which Kafka's coordinators do not report.
+    for field in ["lag", "lag_seconds", "commit_age_seconds", "findings"] {
+        group.as_object_mut().unwrap().remove(field);
+    }
     let expected = json!({
         "group": name, "type": "classic", "state": "Empty", "protocol": "", "coordinator": 1
     });
@@ -70,11 +74,11 @@ fn a_group_is_made_listed_described_and_deleted() {
     let text = broker.ok(&["group", "describe", name]);
     let mut rows = text.lines();
     let first = format!("{name}: Empty (classic), 0 members, coordinator 1, lag 8");
-    assert_eq!(rows.next(), Some(&*first));
+    assert!(rows.next().unwrap().starts_with(&first), "{text}");
     let cells: Vec<Vec<&str>> = rows.map(|row| row.split_whitespace().collect()).collect();
-    let header = ["TOPIC", "PARTITION", "COMMITTED", "END", "LAG", "MEMBER", "HOST"];
-    assert_eq!(cells[0], header);
-    assert_eq!(cells[1], [name, "0", "3", "10", "7", "-", "-"]);
+    let cell = |header| cells[1][cells[0].iter().position(|found| *found == header).unwrap()];
+    let headers = ["TOPIC", "PARTITION", "COMMITTED", "END", "LAG", "MEMBER", "HOST"];
+    assert_eq!(headers.map(cell), [name, "0", "3", "10", "7", "-", "-"]);
 
     broker.ok(&["group", "delete", name, "--topic", &format!("{name}:1")]);
     assert_eq!(described(&broker), [(3, 7), (-1, 4)]);
