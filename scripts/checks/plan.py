@@ -134,6 +134,7 @@ def system() -> list[Step]:
         script("power cuts", "powercut.sh", "--cuts", "8", "--memory", "32MiB"),
         script("power cuts under an embedded store", "powercut.sh", "--embedded", "--cuts", "14"),
         script("responses compared with Kafka's", "responses.sh"),
+        script("tables read by PyIceberg and DuckDB", "tables.sh"),
         suite("commands in the docs", "scripts/test-docs", JANGBU),
         replace(suite("demo", "scripts/demo", "demo", JANGBU), has_tests=False),
         *lint(),

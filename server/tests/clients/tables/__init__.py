@@ -1,0 +1,1 @@
+"""Other programs read jangbu's Iceberg tables, and must find exactly what was produced."""
