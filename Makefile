@@ -14,7 +14,7 @@ RAW = docs/charts/raw.jsonl
 # Options of `make sim`, `make scale` and the benchmarks.
 OPTIONS =
 
-.PHONY: help demo cluster-demo test test-one test-system sim scale soak build build-profiled rocksdb console fmt lint docs reference bench-headline bench-short bench-common bench-schemas bench-transactions bench-queues bench-security bench-http bench-formats bench-space bench-repair bench-backup bench-links bench-startup bench-streams bench-misses bench-page bench-micro deb
+.PHONY: help demo cluster-demo test test-one test-system sim scale soak build build-profiled rocksdb console fmt lint docs reference bench-headline bench-short bench-common bench-schemas bench-transactions bench-queues bench-security bench-http bench-formats bench-tables bench-space bench-repair bench-backup bench-links bench-startup bench-streams bench-misses bench-page bench-micro deb
 
 help: ## List the targets
 	@sed -n 's/^\([a-z-]*\):.*## \(.*\)/  make \1|\2/p' Makefile | awk -F '|' '{ printf "%-25s %s\n", $$1, $$2 }'
@@ -101,6 +101,9 @@ bench-http: build ## Measure HTTP produce, filters and list requests in under fi
 
 bench-formats: build ## Time `jangbu produce` and `consume` with each file format in about a minute; OPTIONS=--help
 	@$(BENCH) formats $(OPTIONS)
+
+bench-tables: build ## Measure Iceberg tables against Kafka Connect's sink, and produce latency beside one; OPTIONS=--help
+	@$(BENCH) tables $(OPTIONS)
 
 bench-space: build ## Measure space reclamation in under four minutes; OPTIONS=--help
 	@$(BENCH) space $(OPTIONS)

@@ -128,6 +128,7 @@ def compatibility() -> list[Step]:
         part("every Kafka client", f'{CLIENTS}/run.sh --start "$JANGBU"'),
         part("Kafka's tools against a cluster", f'{CLIENTS}/cluster-tools.sh "$JANGBU"'),
         part("schema registry and enforcement", f'{CLIENTS}/schemas.sh "$JANGBU"'),
+        part("tables read and maintained by Spark", f'{CLIENTS}/tables.sh "$JANGBU" --spark'),
         part("share groups with real clients", f'{CLIENTS}/queues.sh "$JANGBU"'),
         part("Kafka Streams, exactly once", again(f"{CLUSTER} streams --rounds 3"), 2),
         part("streams groups, compared with Kafka", f'{CLIENTS}/streams-groups.sh "$JANGBU"'),
@@ -141,7 +142,7 @@ def compatibility() -> list[Step]:
 
 
 def delivery() -> list[Step]:
-    smoke = ["schemas", "transactions", "queues", "security", "http", "formats", "repair"]
+    smoke = ["schemas", "transactions", "queues", "security", "http", "formats", "tables", "repair"]
     return [
         part("cluster demo", 'scripts/demo cluster_demo "$JANGBU"'),
         part("Debian package", 'scripts/test-deb "$JANGBU"'),

@@ -21,6 +21,7 @@ from workloads.features import (
     schemas,
     security,
     space,
+    tables,
     transactions,
 )
 
@@ -113,6 +114,13 @@ FORMATS = [
     Option("--records", count, 100_000, "the records of the large input", 100),
     Option("--rounds", count, 2, "runs of which the median is reported", 1),
 ]
+TABLES = [
+    Option("--parts", some_of(tables.PARTS), ",".join(tables.PARTS), "comma-separated parts"),
+    Option("--records", count, 2_000_000, "sync: the records of the topic", 2000),
+    Option("--rate", count, 20_000, "load: records per second", 200),
+    Option("--seconds", positive, 20, "load: the duration of a run", 1),
+    Option("--rounds", count, 3, "runs of which the median is reported", 1),
+]
 SUITES_EXAMPLES = [
     "",
     "--headline --list",
@@ -129,6 +137,7 @@ COMMANDS = {
     "security": Command(security, COMMON),
     "http": Command(http_api, COMMON),
     "formats": Command(formats, COMMON + FORMATS, ["", "--records 1000000 --rounds 1 --json"]),
+    "tables": Command(tables, COMMON + TABLES, ["", "--parts load --rate 50000 --json"]),
     "space": Command(space, COMMON + SPACE, ["", "--parts written"]),
     "repair": Command(repair, COMMON + REPAIR, ["", "--megabytes 500 --catch-up-mib 32 --json"]),
     "backup": Command(backup, COMMON + BACKUP, ["", "--parts read --megabytes 2000 --json"]),
