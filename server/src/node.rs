@@ -189,7 +189,6 @@ impl Node {
         let cluster_id = controller.image().cluster_id.clone();
         let store = remote.attach(opened, &cluster_id).await?;
         let metrics = Arc::new(Metrics::new(APIS.iter().map(|api| api.key)));
-        let cores = jangbu_base::platform::cores();
         let replicas = Replicas::new(
             opened.engine.clone(),
             Arc::clone(&ports.disk),
@@ -199,8 +198,8 @@ impl Node {
             RemoteReads::new(store.clone(), opened.sizes.remote_cache),
             &opened.sizes,
         );
-        let validators =
-            Pool::new("validator", cores.max(2), |pool| pool.thread_keep_alive(VALIDATOR_IDLE));
+        let (cores, idle) = (platform::cores(), VALIDATOR_IDLE);
+        let validators = Pool::new("validator", cores.max(2), |pool| pool.thread_keep_alive(idle));
         let broker = Arc::new(Broker {
             node: controller.broker(),
             admission: Admission::new(opened.sizes.requests),

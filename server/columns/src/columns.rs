@@ -2,8 +2,8 @@
 
 use std::collections::HashMap;
 
-use jangbu_schemas::Schema;
 use jangbu_schemas::typed::{Node, Shape, Tree};
+use jangbu_schemas::{Schema, SchemaType};
 use serde::{Deserialize, Serialize};
 
 use crate::field::{Field, Form, Type, flatten, is_default};
@@ -97,8 +97,7 @@ impl Columns {
         message: &[i32],
         last_id: &mut i32,
     ) -> Result<(), String> {
-        let mut merger =
-            Merger { last_id: *last_id, schema_id, sealed: self.sealed, has_grown: false };
+        let mut merger = self.merger(schema, schema_id, *last_id);
         let fields = self.merged(&mut schema.tree(message)?, &mut merger)?;
         if flatten(&fields).len() > COLUMNS_MAX {
             return Err(format!("the schemas need more than {COLUMNS_MAX} columns"));
@@ -119,8 +118,7 @@ impl Columns {
     /// If the columns lack something that the schema needs.
     pub fn plan(&self, schema: &Schema, message: &[i32]) -> Result<Plan, String> {
         let mut tree = schema.tree(message)?;
-        let mut merger =
-            Merger { last_id: 0, schema_id: None, sealed: self.sealed, has_grown: false };
+        let mut merger = self.merger(schema, None, 0);
         self.merged(&mut tree, &mut merger)?;
         if merger.has_grown {
             return Err("the schema has not been added to the columns".to_owned());
@@ -138,6 +136,12 @@ impl Columns {
         }
         let additional = all.iter().position(|field| field.form() == Form::Additional);
         Ok(Plan { tree, additional, slots: all.len() })
+    }
+
+    fn merger(&self, schema: &Schema, schema_id: Option<i64>, last_id: i32) -> Merger {
+        let is_avro = schema.kind() == SchemaType::Avro;
+        let record = is_avro.then(|| schema.record_name(&[])).flatten().map(String::from);
+        Merger { last_id, schema_id, record, sealed: self.sealed, has_grown: false }
     }
 
     fn merged(&self, tree: &mut Tree, merger: &mut Merger) -> Result<Vec<Field>, String> {

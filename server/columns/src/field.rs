@@ -97,6 +97,9 @@ pub(crate) struct Source {
     /// Their Protobuf messages and numbers.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) numbers: Vec<(String, u32)>,
+    /// The Avro records of whole values that have them.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) records: Vec<String>,
     /// The id of the schema that named the column.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) named_by: Option<i64>,

@@ -6,6 +6,8 @@
 //! 2. the column of its name, unless that has another number in the same message;
 //! 3. a column that had its name;
 //! 4. the column of one of its aliases.
+//!
+//! Record types can share a column by name. One type's former names and aliases mean nothing to another, and it renames no shared column.
 
 use std::collections::HashMap;
 
@@ -30,6 +32,8 @@ enum Fit {
 pub(crate) struct Merger {
     pub(crate) last_id: i32,
     pub(crate) schema_id: Option<i64>,
+    /// The full name of an Avro schema.
+    pub(crate) record: Option<String>,
     /// The columns up to this id keep their names and types.
     pub(crate) sealed: i32,
     /// Whether a column was added or widened.
@@ -69,7 +73,7 @@ impl Merger {
         members: &mut [Member],
         is_top: bool,
     ) -> Result<(), String> {
-        let positions = assign(fields, members, self.sealed);
+        let positions = assign(fields, members, self.record.as_ref(), self.sealed);
         let taken = fields.iter().map(|field| &*field.name);
         let mut names = Names::new(is_top, taken, members.iter().map(|member| &*member.name));
         // Renames come first, since they free names.
@@ -87,7 +91,7 @@ impl Merger {
                 fields.push(field);
             }
             let position = position.unwrap_or(fields.len() - 1);
-            remember(&mut fields[position], member);
+            remember(&mut fields[position], member, self.record.as_ref());
         }
         Ok(())
     }
@@ -97,7 +101,8 @@ impl Merger {
         let source = &field.source;
         let is_known = field.source_name() == member.name || source.former.contains(&member.name);
         let is_older = self.schema_id.zip(source.named_by).is_some_and(|(own, other)| own < other);
-        if is_known || is_older || source.former.len() >= SOURCES_MAX {
+        let is_shared = source.records.len() + source.numbers.len() > 1;
+        if is_known || is_older || is_shared || source.former.len() >= SOURCES_MAX {
             return;
         }
         let former = field.source_name().to_owned();
@@ -163,7 +168,12 @@ pub(crate) fn key(id: i32) -> usize {
 }
 
 /// The position of each member's column, if it has one.
-fn assign(fields: &[Field], members: &[Member], sealed: i32) -> Vec<Option<usize>> {
+fn assign(
+    fields: &[Field],
+    members: &[Member],
+    record: Option<&String>,
+    sealed: i32,
+) -> Vec<Option<usize>> {
     let mut by_name = HashMap::<&str, Vec<(u8, usize)>>::new();
     let mut by_number = HashMap::<(&str, u32), Vec<usize>>::new();
     for (position, field) in fields.iter().enumerate().filter(|(_, field)| !field.source.whole) {
@@ -182,9 +192,11 @@ fn assign(fields: &[Field], members: &[Member], sealed: i32) -> Vec<Option<usize
         let named = |name: &str| by_name.get(name).into_iter().flatten().copied();
         let aliased = member.aliases.iter().flat_map(|alias| named(alias));
         let by_names = named(&member.name).chain(aliased.map(|(rank, at)| (rank + 2, at)));
-        let is_free = |&(_, at): &(u8, usize)| {
-            let mut messages = fields[at].source.numbers.iter().map(|(message, _)| message);
-            number.is_none_or(|(own, _)| messages.all(|message| message != own))
+        let is_free = |&(rank, at): &(u8, usize)| {
+            let Source { numbers, records, .. } = &fields[at].source;
+            let is_own = record.is_some_and(|own| records.contains(own));
+            number.is_none_or(|(own, _)| numbers.iter().all(|(message, _)| message != own))
+                && (rank == 1 || is_own || records.is_empty() && numbers.is_empty())
         };
         for (rank, position) in numbered.map(|&at| (0, at)).chain(by_names.filter(is_free)) {
             candidates.push((fit(&fields[position], &member.node, sealed), rank, index, position));
@@ -201,7 +213,12 @@ fn assign(fields: &[Field], members: &[Member], sealed: i32) -> Vec<Option<usize
 }
 
 /// Records the names and the number by which other versions of `member` find the column.
-fn remember(field: &mut Field, member: &Member) {
+fn remember(field: &mut Field, member: &Member, record: Option<&String>) {
+    let records = &mut field.source.records;
+    if let Some(record) = record.filter(|own| records.len() < SOURCES_MAX && !records.contains(own))
+    {
+        records.push(record.clone());
+    }
     for name in [&member.name].into_iter().chain(&member.aliases) {
         let is_known = field.source_name() == name || field.source.former.contains(name);
         if !is_known && field.source.former.len() < SOURCES_MAX {

@@ -220,7 +220,7 @@ impl Head {
 fn checked_mode(metadata: &Metadata, settings: &Settings) -> Result<Mode> {
     let invalid = |problem: String| {
         Error::Invalid(format!(
-            "the table at {} {problem}; use another location",
+            "the table at {} {problem}; use another location, or delete that table",
             metadata.location
         ))
     };

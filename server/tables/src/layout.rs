@@ -18,7 +18,7 @@ pub(crate) const TOPIC: &str = "jangbu.topic";
 /// Field ids.
 pub(crate) const PARTITION: i32 = 1;
 pub(crate) const OFFSET: i32 = 2;
-const TIMESTAMP: i32 = 3;
+pub(crate) const TIMESTAMP: i32 = 3;
 pub(crate) const KEY: i32 = 4;
 pub(crate) const KEY_BYTES: i32 = 5;
 pub(crate) const CHECKSUM: i32 = 14;

@@ -15,6 +15,7 @@ mod deletes;
 mod error;
 mod format;
 mod head;
+mod held;
 mod history;
 mod keys;
 mod layout;

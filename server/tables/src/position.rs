@@ -14,6 +14,7 @@ const GAPS_MAX: usize = 100;
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "kebab-case")]
 pub(crate) struct Position {
+    pub(crate) cluster_id: Option<String>,
     pub(crate) topic_id: Option<String>,
     /// By partition number.
     pub(crate) partitions: Vec<Cursor>,
@@ -26,6 +27,9 @@ pub(crate) struct Position {
     /// The next commit replaces all rows by those that it has read from the log's start.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) refill: bool,
+    /// Set by a resume, until the topic has been read past all rows that the table had then.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) overlap: Option<Overlap>,
     /// The sequence number of the snapshot that stored this.
     pub(crate) sequence: i64,
     /// The table's rows, and in a table of latest rows the sum of their checksums. Others' maintenance changes neither.
@@ -34,6 +38,31 @@ pub(crate) struct Position {
     /// Since when the files hold a deleted row.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) deleted_ms: Option<i64>,
+}
+
+/// Which records may be rows although the position is before them.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) struct Overlap {
+    /// By partition, the offset after its last row.
+    pub(crate) ends: Vec<i64>,
+    /// By partition, how far it had been read; 0 once it has a record that was no row. Retention below that leaves no gap.
+    pub(crate) read: Vec<i64>,
+    /// The highest timestamp of a row.
+    pub(crate) newest_ms: i64,
+}
+
+impl Overlap {
+    pub(crate) fn may_have(&self, received: &Received) -> bool {
+        let end = usize::try_from(received.partition).ok().and_then(|at| self.ends.get(at));
+        end.is_some_and(|end| received.offset < *end)
+            && received.record.timestamp_ms.is_none_or(|ms| ms <= self.newest_ms)
+    }
+
+    pub(crate) fn is_behind(&self, cursors: &[Cursor]) -> bool {
+        let next = |at| cursors.get(at).map_or(0, |cursor: &Cursor| cursor.next);
+        self.ends.iter().enumerate().all(|(at, end)| next(at) >= *end)
+    }
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -65,17 +94,24 @@ impl Position {
     /// Passes over what lies below the log starts, and records it as gaps.
     pub(crate) fn skip_to(&mut self, starts: &[i64]) {
         self.partitions.resize(starts.len().max(self.partitions.len()), Cursor::default());
-        for ((partition, cursor), &start) in (0..).zip(&mut self.partitions).zip(starts) {
-            if cursor.next >= start {
+        for (at, (partition, &start)) in (0..).zip(starts).enumerate() {
+            let from = self.read(at);
+            self.partitions[at].next = self.partitions[at].next.max(start);
+            if from >= start {
                 continue;
             }
             let is_full = self.gaps.len() >= GAPS_MAX;
             match self.gaps.iter_mut().rfind(|gap| gap.0 == partition) {
-                Some(gap) if is_full || gap.2 == cursor.next => gap.2 = start,
-                _ => self.gaps.push((partition, cursor.next, start)),
+                Some(gap) if is_full || gap.2 == from => gap.2 = start,
+                _ => self.gaps.push((partition, from, start)),
             }
-            cursor.next = start;
         }
+    }
+
+    /// The offset up to which the table has a partition's records, as far as is known.
+    pub(crate) fn read(&self, at: usize) -> i64 {
+        let earlier = self.overlap.as_ref().and_then(|overlap| overlap.read.get(at));
+        self.partitions[at].next.max(earlier.copied().unwrap_or(0))
     }
 }
 

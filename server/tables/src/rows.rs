@@ -7,6 +7,7 @@
 mod decoder;
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 
 use arrow_array::builder::{
@@ -30,8 +31,8 @@ const CHUNK_ROWS: usize = 8192;
 const CHUNK_BYTES: usize = 2 << 20;
 /// What a column of a batch takes besides its values, about.
 const COLUMN_BYTES: usize = 256;
-/// The end of the year 9999. Readers fail on later timestamps.
-const TIMESTAMP_MAX_MS: i64 = 253_402_300_799_999;
+/// The years 1 to 9999. Readers fail on other timestamps.
+const TIMESTAMPS_MS: Range<i64> = -62_135_596_800_000..253_402_300_800_000;
 pub(crate) const DAY_MS: i64 = 86_400_000;
 
 /// Batches in the order of their records. Earlier ones may lack columns.
@@ -172,11 +173,14 @@ impl Rows {
     fn append(&mut self, received: &Received, checksum: i32, key: &Framed, value: &Framed) -> bool {
         let (chunk, record) = (&mut self.chunk, &received.record);
         let (key_outcome, value_outcome) = (self.keys.append(key), self.values.append(value));
-        let timestamp = record.timestamp_ms.filter(|ms| (0..=TIMESTAMP_MAX_MS).contains(ms));
+        let stamped = record.timestamp_ms.filter(|ms| *ms != -1);
+        let timestamp = stamped.filter(|ms| TIMESTAMPS_MS.contains(ms));
         chunk.partitions.append_value(received.partition);
         chunk.offsets.append_value(received.offset);
         chunk.timestamps.append_option(timestamp.map(|ms| ms * 1000));
-        let day = timestamp.filter(|_| self.is_by_day).and_then(|ms| (ms / DAY_MS).try_into().ok());
+        let day = timestamp
+            .filter(|_| self.is_by_day)
+            .and_then(|ms| ms.div_euclid(DAY_MS).try_into().ok());
         chunk.days.push(day);
         chunk.key.push(record.key.as_deref(), matches!(key, Ok(None)));
         chunk.has_decoded_key.push(key_outcome == Ok(true));
@@ -196,15 +200,15 @@ impl Rows {
             chunk.header_values.append_option(header.value.as_deref());
             chunk.bytes += 8 + header.name.len() + header.value.as_ref().map_or(0, |it| it.len());
         }
-        let error = match (key_outcome, value_outcome) {
-            (Ok(_), Ok(_)) => None,
-            (Err(key), Ok(_)) => Some(format!("key: {key}")),
-            (Ok(_), Err(value)) => Some(format!("value: {value}")),
-            (Err(key), Err(value)) => Some(format!("key: {key}; value: {value}")),
-        };
-        chunk.errors.append_option(error.as_deref());
+        let mut errors = Vec::new();
+        errors.extend(key_outcome.err().map(|error| format!("key: {error}")));
+        errors.extend(value_outcome.err().map(|error| format!("value: {error}")));
+        if let (Some(ms), None) = (stamped, timestamp) {
+            errors.push(format!("timestamp: {ms} ms is outside the years 1 to 9999"));
+        }
+        chunk.errors.append_option((!errors.is_empty()).then(|| errors.join("; ")));
         self.count += 1;
-        error.is_none()
+        errors.is_empty()
     }
 
     /// Takes all rows.

@@ -44,6 +44,7 @@ impl Policy {
 #[derive(Debug, Clone)]
 pub(crate) struct Survey {
     pub(crate) time_ms: i64,
+    pub(crate) cluster_id: String,
     pub(crate) topic_id: Option<String>,
     pub(crate) starts: Vec<i64>,
     /// The last stable offsets.
@@ -55,6 +56,7 @@ pub(crate) struct Survey {
 impl Survey {
     pub(crate) async fn take(client: &Client, topic: &str) -> Result<Self> {
         let time_ms = now_ms();
+        let cluster_id = client.describe_cluster().await?.cluster_id;
         let found = client.topic(topic).await?;
         let places: Vec<_> =
             (0..).take(found.partitions.len()).map(|at| TopicPartition::new(topic, at)).collect();
@@ -70,12 +72,17 @@ impl Survey {
         // A transaction can still be open after its first records were deleted.
         let ends =
             all(ends)?.into_iter().zip(&starts).map(|(end, start)| end.max(*start)).collect();
-        Ok(Self { time_ms, topic_id: found.id(), starts, ends, unused })
+        Ok(Self { time_ms, cluster_id, topic_id: found.id(), starts, ends, unused })
     }
 
     /// Fails if `position`, which was reached before this survey, cannot be in this log.
     pub(crate) fn check(&self, topic: &str, position: &Position) -> Result<()> {
-        if position.topic_id.is_some() && position.topic_id != self.topic_id {
+        if let Some(other) = position.cluster_id.as_ref().filter(|id| **id != self.cluster_id) {
+            return Err(Error::Stopped(format!(
+                "the table follows cluster {other}, and this is cluster {}. Resume it only if this one has replaced that one; a copy needs a table of its own",
+                self.cluster_id
+            )));
+        } else if position.topic_id.is_some() && position.topic_id != self.topic_id {
             return Err(Error::Stopped(format!(
                 "topic {topic} was created again or restored since the table read it"
             )));
@@ -93,18 +100,19 @@ impl Survey {
     }
 
     /// The offsets that `position` has yet to read.
-    pub(crate) fn lag(&self, position: &Position) -> u64 {
+    pub(crate) fn lag(&self, position: Option<&Position>) -> u64 {
+        let position = position.filter(|it| it.topic_id == self.topic_id && !it.refill);
         let each =
             (0..).zip(self.starts.iter().zip(&self.ends)).map(|(partition, (&start, &end))| {
-                let next = cursor_of(position, partition).next.max(start).min(end);
+                let next = position
+                    .and_then(|it| it.partitions.get(index(partition)))
+                    .map_or(start, |it| it.next)
+                    .max(start)
+                    .min(end);
                 self.unused[index(partition)].records(next..end)
             });
         each.sum()
     }
-}
-
-fn cursor_of(position: &Position, partition: i32) -> Cursor {
-    position.partitions.get(index(partition)).copied().unwrap_or_default()
 }
 
 pub(crate) fn index(partition: i32) -> usize {
@@ -112,7 +120,7 @@ pub(crate) fn index(partition: i32) -> usize {
 }
 
 /// A consumer of committed records that never skips any.
-pub(crate) fn consumer(client: &Client, settings: &Settings) -> Consumer {
+fn consumer(client: &Client, settings: &Settings) -> Consumer {
     let prefetch = settings.share(16).clamp(1 << 20, 32 << 20);
     let config = ConsumerConfig::default()
         .with_isolation(Isolation::Committed)

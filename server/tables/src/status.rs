@@ -19,6 +19,7 @@ pub(crate) struct Report {
     pub(crate) complete_ms: Option<i64>,
     /// Whether it is a stop, and the reason.
     pub(crate) failure: Option<(bool, String)>,
+    is_refilling: bool,
     /// The table and its last sequence number, which a resume raises.
     identity: (String, i64),
 }
@@ -36,6 +37,7 @@ impl Report {
         self.identity = (metadata.table_uuid.clone(), metadata.last_sequence_number);
         if let Some(position) = &head.position {
             status.undecodable = position.undecodable;
+            self.is_refilling = position.refill;
             self.complete_ms = self.complete_ms.max(Some(position.complete_ms));
             self.note_gaps(position);
         }
@@ -48,8 +50,7 @@ impl Report {
     }
 
     pub(crate) fn note_lag(&mut self, head: &Head, survey: &Survey) {
-        let empty = Position::default();
-        self.status.lag_records = survey.lag(head.position.as_ref().unwrap_or(&empty));
+        self.status.lag_records = survey.lag(head.position.as_ref());
         if self.status.lag_records == 0 {
             self.complete_ms = Some(survey.time_ms);
         }
@@ -85,6 +86,9 @@ impl Report {
                 (TableState::Gap, Some(reason))
             }
             _ if self.complete_ms.is_none() => (TableState::Starting, None),
+            _ if self.is_refilling => {
+                (TableState::Behind, Some("it has its old rows until it is filled again".into()))
+            }
             _ if is_behind => {
                 let reason = format!("the table was last complete {} s ago", status.lag_seconds);
                 (TableState::Behind, Some(reason))

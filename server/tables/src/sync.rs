@@ -16,9 +16,10 @@ use tokio_util::sync::CancellationToken;
 
 use crate::deletes::{Deleted, Deletes};
 use crate::head::{Change, Head};
+use crate::held::Held;
 use crate::keys::Keys;
 use crate::maintenance::Maintenance;
-use crate::position::{Cursor, Position, checksum};
+use crate::position::{Position, checksum};
 use crate::rows::Rows;
 use crate::settings::now_ms;
 use crate::source::{Policy, Reader, Survey};
@@ -42,6 +43,7 @@ pub(crate) struct Session<'a> {
     position: Position,
     rows: Rows,
     latest: Option<Latest>,
+    held: Held,
     maintenance: Maintenance,
     /// The newest survey, and when it ended.
     survey: (Survey, Instant),
@@ -85,8 +87,9 @@ impl<'a> Session<'a> {
                 it.rows > 0 && survey.time_ms - it.complete_ms > policy.tombstone_ms
             });
         let mut position = known.unwrap_or_else(|| Position {
+            cluster_id: Some(survey.cluster_id.clone()),
             topic_id: survey.topic_id.clone(),
-            partitions: survey.starts.iter().map(|&next| Cursor { next, last: None }).collect(),
+            partitions: history::cursors(&survey.starts),
             complete_ms: survey.time_ms,
             ..Position::default()
         });
@@ -106,6 +109,7 @@ impl<'a> Session<'a> {
             position,
             rows: Rows::new(head.layout.clone(), head.mode),
             latest: latest.map(|keys| Latest { keys, path: None, deletes: Deletes::new() }),
+            held: Held::new(settings),
             head,
             maintenance: Maintenance::default(),
             goal: survey.clone(),
@@ -182,7 +186,7 @@ impl<'a> Session<'a> {
             count += 1;
             let is_row = match &mut self.latest {
                 Some(latest) => latest.add(&self.head, received, self.rows.count(), checksum)?,
-                None => true,
+                None => self.held.lacks(&self.head, &mut self.position, received, checksum).await?,
             };
             if is_row && !self.rows.push(received, checksum, &table.resolver).await? {
                 self.position.undecodable += 1;
@@ -256,6 +260,10 @@ impl<'a> Session<'a> {
         });
         if is_current {
             return Ok(());
+        }
+        let Position { overlap, partitions, .. } = &mut self.position;
+        if overlap.take_if(|overlap| overlap.is_behind(partitions)).is_some() {
+            self.held = Held::new(&self.table.settings);
         }
         let mut change = Change::default();
         if self.is_refilling {

@@ -140,7 +140,7 @@ impl Table {
 
     /// Continues after a stop, or accepts the gaps. Returns whether there was either.
     ///
-    /// An `append` table keeps its rows, and continues after the last record of the log that it has. A `latest` table is
+    /// An `append` table keeps its rows; the next sync reads the whole log, and adds the records that it lacks. A `latest` table is
     /// filled again by the next sync.
     ///
     /// # Errors
@@ -158,8 +158,10 @@ impl Table {
                 Err(Error::Conflict) if conflicts < CONFLICTS_MAX => conflicts += 1,
                 Err(error) => return Err(error),
                 Ok(()) => {
+                    let survey = Survey::take(&self.client, &self.settings.topic).await?;
                     let mut report = self.report.lock();
                     report.note_table(&head);
+                    report.note_lag(&head, &survey);
                     report.failure = None;
                     return Ok(true);
                 }

@@ -46,7 +46,7 @@ Examples:
     Status(Box<TableStatusArgs>),
     /// Accept a table's gaps, or continue one that stopped after its topic was recreated or restored, or it was rolled back.
     ///
-    /// An append table keeps its rows, and continues after the last record of the log that it holds. A latest table is
+    /// An append table keeps its rows, reads the whole topic again, and adds the records that it lacks. A latest table is
     /// filled again.
     #[command(after_help = "\
 Examples:

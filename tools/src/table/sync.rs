@@ -137,7 +137,7 @@ fn print(status: &TableStatus, json: bool) -> anyhow::Result<()> {
     }
     if status.undecodable > 0 {
         let text = format!(
-            "{} in the table could not be decoded; see the columns _kafka_error and _kafka_value_bytes",
+            "{} so far could not be decoded; see the columns _kafka_error and _kafka_value_bytes",
             plural(grouped(status.undecodable), "record")
         );
         output::labelled("note", &text, false);

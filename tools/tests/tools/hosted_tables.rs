@@ -121,6 +121,25 @@ fn a_table_follows_its_topic_and_is_served_as_a_catalog() {
 }
 
 #[test]
+fn the_deletion_of_a_key_names_the_table() {
+    let lake = TempDir::new().unwrap();
+    let node = serve(lake.path()).start();
+    for (mode, state) in [("append", "never"), ("latest", "by")] {
+        node.ok(&words(&format!(
+            "topic create {mode} -c cleanup.policy=compact -c jangbu.table={mode}"
+        )));
+        node.ok_with(&["produce", mode, "-K:"], "ada:v\n");
+        let verdict: Value = node.ok(&["key", "delete", mode, "ada", "--json"]).parse().unwrap();
+        let copy = &verdict["erasure"]["copies"][0];
+        assert_eq!(
+            json!([copy["kind"], copy["disks"]["state"]]),
+            json!(["table", state]),
+            "{verdict}"
+        );
+    }
+}
+
+#[test]
 fn settings_that_cannot_work_are_refused() {
     let plain = Serve::new().small().start();
     assert_refused(&plain, &format!("topic create t {APPEND}"), "--table-store");

@@ -268,7 +268,7 @@ fn a_registry_is_needed_only_for_a_record_with_a_schema() {
     let output = lake.run("table sync t --to t --once");
     assert_eq!(offsets_at(std::str::from_utf8(&output.stdout).unwrap()), [0, 1]);
     let notes = ended(output, 0);
-    assert!(notes.contains("1 record in the table could not be decoded"), "{notes}");
+    assert!(notes.contains("1 record so far could not be decoded"), "{notes}");
 }
 
 #[test]

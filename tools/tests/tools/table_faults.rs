@@ -299,6 +299,59 @@ async fn a_gap_is_reported_until_it_is_accepted() {
 }
 
 #[tokio::test]
+async fn a_resume_adds_what_a_replay_has_corrected_and_hides_no_gap() {
+    let mut site = Site::start(Mode::Append, "").await;
+    // Windows of two rows for each partition.
+    site.settings.memory = 4 * 16 * 4;
+    let replay = |node: &Node, values: &str| {
+        node.ok(&["topic", "delete", "t"]);
+        node.ok(&["topic", "create", "t", "--partitions", "2", "--config", "retention.ms=-1"]);
+        let record = |value| {
+            format!("{{\"timestamp\":1700000000000,\"value\":\"{value}\",\"headers\":[]}}\n")
+        };
+        let records: String = values.chars().map(record).collect();
+        node.ok_with(&["produce", "t", "--partition", "1", "--format", "json"], &records);
+    };
+    let add = |site: &mut Site, rows: &[(i64, &str)]| {
+        site.expected
+            .extend(rows.iter().map(|(at, value)| (1, *at, String::new(), (*value).into())));
+        site.expected.sort();
+    };
+    replay(&site.node, "abcde");
+    add(&mut site, &[(0, "a"), (1, "b"), (2, "c"), (3, "d"), (4, "e")]);
+    site.sync("the first topic").await;
+    replay(&site.node, "aXcdef");
+    add(&mut site, &[(1, "X"), (5, "f")]);
+    site.stops("created again").await;
+
+    // Retention removes what the table has, before it is read again.
+    replay(&site.node, "aXcdefg");
+    assert!(site.table().resume().await.unwrap());
+    site.node.ok(&["topic", "trim", "t:1", "--before-offset", "3"]);
+    add(&mut site, &[(6, "g")]);
+    site.sync("after retention").await;
+
+    replay(&site.node, "aXcdefghij");
+    site.node.ok(&["topic", "trim", "t:1", "--before-offset", "9"]);
+    assert!(site.table().resume().await.unwrap());
+    let gaps = site.try_sync().await.unwrap().gaps;
+    assert_eq!(
+        Vec::from_iter(gaps.iter().map(|gap| (gap.partition, gap.from, gap.to))),
+        [(1, 7, 9)]
+    );
+}
+
+#[tokio::test]
+async fn another_cluster_does_not_take_over_a_table() {
+    let mut site = Site::start(Mode::Append, "").await;
+    site.produce(3).await;
+    site.sync("the first cluster").await;
+    let mut other = Site::start(Mode::Append, "").await;
+    (other.lake, other.expected) = (site.lake, site.expected);
+    other.stops("a copy needs a table of its own").await;
+}
+
+#[tokio::test]
 async fn a_deleted_key_leaves_every_file_of_an_idle_table() {
     let mut site = Site::start(Mode::Latest, "--config max.compaction.lag.ms=2000").await;
     site.settings.keep_snapshots = Duration::from_secs(3600);
@@ -393,7 +446,6 @@ async fn files_and_metadata_follow_the_size_of_a_long_history() {
             let kind = kinds.entry(name.rsplit('.').next().unwrap().to_owned()).or_default();
             *kind = (kind.0 + 1, kind.1 + site.lake.read(&name).unwrap().len());
         }
-        println!("{mode}: {sequence} snapshots left these files and bytes: {kinds:?}");
         assert!(sequence > commits / 2, "{sequence} commits");
         // At most 7 files of each size class on each of two days.
         let files_max = 2 * 7 * (commits.ilog(8) as usize + 1);

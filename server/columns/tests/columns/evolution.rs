@@ -88,6 +88,17 @@ fn an_avro_alias_renames_a_column_and_an_older_schema_changes_nothing() {
 }
 
 #[test]
+fn an_alias_of_one_record_type_leaves_the_columns_of_another_alone() {
+    let customer = avro(&record("Customer", &json!({"name": "string"})));
+    let product = aliased("title", "name", "string");
+    assert_eq!(Table::of(&[&customer, &product]).types(), "name string, title string");
+    assert_eq!(Table::of(&[&product, &customer]).types(), "title string, name string");
+    let shared = Table::of(&[&customer, &fields(&json!({"name": "string"})), &product]);
+    assert_eq!(shared.types(), "name string");
+    assert_eq!(shared.rows(&[(&product, json!({"title": "x"}))]), json!([{"name": "x"}]));
+}
+
+#[test]
 fn a_name_that_returns_beside_its_successor_is_a_new_column() {
     let both = fields(&json!({"a": "int", "b": "int"}));
     let table = Table::of(&[&fields(&json!({"a": "int"})), &aliased("b", "a", "int"), &both]);

@@ -133,7 +133,7 @@ fn require(dir: &Path) -> io::Result<()> {
         Ok(found) if found.is_dir() => return Ok(()),
         Ok(_) => "is not a directory",
         Err(error) if error.kind() == ErrorKind::NotFound => {
-            "does not exist; check the path and its mount, or create it to start an empty backup"
+            "does not exist; check the path and its mount, or create it to start empty"
         }
         Err(error) => return Err(error),
     };

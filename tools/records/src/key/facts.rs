@@ -186,6 +186,7 @@ impl<'a> Survey<'a> {
             backoff_ms: broker.number("log.cleaner.backoff.ms").unwrap_or(BACKOFF_MS),
             check_ms: broker.number("log.retention.check.interval.ms").unwrap_or(CHECK_MS),
             is_tiered: configs.get("remote.storage.enable") == Some("true"),
+            table: configs.get("jangbu.table").filter(|mode| *mode != "none").map(str::to_owned),
             obstacle: None,
         })
     }

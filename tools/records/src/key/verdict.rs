@@ -22,7 +22,7 @@ const FOREVER_MS: i64 = 1000 * 365 * DAY_MS;
 const ALWAYS_UNCHECKED: [&str; 3] = [
     "other encodings of the key, such as another spacing of JSON or another schema version",
     "mirrors whose link has not read the topic since the brokers started, and other replicators",
-    "topics that were restored, derived or set aside from this one, exports, disk snapshots, store/lost and former backup stores",
+    "topics that were restored, derived or set aside from this one, exports, tables of `jangbu table sync`, disk snapshots, store/lost and former backup stores",
 ];
 
 /// What is known about a cluster. An error says why something is not.
@@ -59,6 +59,8 @@ pub(super) struct Log {
     /// The time between two passes of retention.
     pub(super) check_ms: i64,
     pub(super) is_tiered: bool,
+    /// The mode of the Iceberg table that the brokers keep.
+    pub(super) table: Option<String>,
     /// What stops both for an unknown time.
     pub(super) obstacle: Option<String>,
 }
@@ -373,7 +375,34 @@ fn copies(facts: &Facts) -> Vec<Copy> {
             "inspect and discard it with `jangbu cluster conflicts`".to_owned(),
         )
     });
-    letters.chain(mirrors).chain(sources).chain(conflicts).collect()
+    letters.chain(mirrors).chain(sources).chain(conflicts).chain(in_table(facts)).collect()
+}
+
+fn in_table(facts: &Facts) -> Option<Copy> {
+    let (topic, log) = (&facts.topic, facts.log.as_ref().ok()?);
+    let mode = log.table.as_ref()?;
+    let (disks, remedy) = match log.compaction.filter(|_| mode == "latest") {
+        Some(compaction) => (
+            Deadline::by(
+                facts.now_ms + compaction.max_lag_ms.min(DAY_MS),
+                "a latest table erases deleted rows within max.compaction.lag.ms, and a day".into(),
+            ),
+            format!("check that `jangbu table status {topic}` stays current"),
+        ),
+        None => (
+            Deadline::without(State::Never, "an append table keeps every record"),
+            "set jangbu.table.retention.ms, or delete the table's files".to_owned(),
+        ),
+    };
+    Some(Copy {
+        kind: "table",
+        name: topic.clone(),
+        records: None,
+        description: format!("the brokers keep {topic} as an Iceberg table in the mode {mode}"),
+        disks,
+        backups: Deadline::without(State::None, "tables are not backed up"),
+        remedy,
+    })
 }
 
 fn sum<const N: usize>(terms: [i64; N]) -> i64 {

@@ -104,7 +104,7 @@ enum ErasureState {
 /// Another place that has values of the key, or may have.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 struct KeyCopy {
-    /// `dead_letters`, `mirror`, `link_source` or `conflict`.
+    /// `dead_letters`, `mirror`, `link_source`, `conflict` or `table`.
     kind: String,
     /// The topic, the link's host, the source's brokers, or the conflict's id.
     name: String,
