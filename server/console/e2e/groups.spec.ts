@@ -109,7 +109,7 @@ test('a share group shows its backlog, and is reset and deleted', async ({ page,
   );
   await cluster.produce('jobs', [{ partition: 1, timestamp: Date.now() - 86_400_000 }]);
   await page.goto('/ui/topics/jobs/consumers');
-  await expect(rows(page, 'Consumer groups')).toHaveText([/job-audit/, /workers.*Share01$/]);
+  await expect(rows(page, 'Consumer groups')).toHaveText([/job-audit/, /workers.*0–1 d1$/]);
   await page.getByRole('link', { name: 'workers' }).click();
   await expect(page.locator('td .lag')).toHaveText(['0', '1']);
   await expect(page.locator('.stat', { hasText: 'Oldest record' })).toContainText('1 d');

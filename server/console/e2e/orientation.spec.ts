@@ -27,7 +27,7 @@ test('the login, every page and every dialog name the cluster', async ({ page, c
   await expect(clusterName(page)).toHaveText(NAME + cluster_id);
   await expect(page).toHaveTitle(`Log in · ${NAME} · jangbu`);
   await logIn(page, ADMIN);
-  await expect(sections(page)).toHaveCount(12);
+  await expect(sections(page)).toHaveCount(13);
   for (const section of await sections(page).all()) {
     await section.click();
     await expect(page).toHaveTitle(`${await section.innerText()} · ${NAME} · jangbu`);

@@ -18,7 +18,7 @@ test('offsets are saved to a file, and loaded after a preview', async ({ page, c
     field(page, 'File').setInputFiles({ name: 'offsets.csv', mimeType: 'text/csv', buffer });
   await button(page, 'Load offsets').click();
   await choose(Buffer.from('replayed,0,soon'));
-  await expect(page.getByRole('dialog')).toContainText('the offset `soon`');
+  await expect(page.getByRole('dialog')).toContainText('the offset soon');
   await choose(Buffer.from('\ufeffother,replayed,0,0\r\nreplayer,replayed,0,9\r\n', 'utf16le'));
   await expect(rows(page, 'Preview').locator('td')).toHaveText(['replayed-0', '1', '9', '2', '0']);
   await expect(page.getByRole('dialog')).toContainText('outside the log in 1 partition');
@@ -42,6 +42,8 @@ test('a key is deleted only from the topic that the dialog showed', async ({ pag
   await expect(dialog).toContainText(/Gone from disks\s*By \d/);
   await checkPage(page, 'key-delete');
 
+  // The page would close the dialog as soon as it learned of the new topic.
+  await page.route('**/api/v1/topics/customers', () => undefined);
   await cluster.api('DELETE', '/topics/customers');
   await create();
   await confirmByName(page, 'customers');
@@ -49,6 +51,7 @@ test('a key is deleted only from the topic that the dialog showed', async ({ pag
   expect(await cluster.cli('get', 'customers', 'ada')).toContain('v');
 
   await button(page, 'Cancel').click();
+  await page.unrouteAll({ behavior: 'ignoreErrors' });
   await page.reload();
   await button(page, 'Delete key').click();
   await expect(dialog).toContainText('gets a tombstone');

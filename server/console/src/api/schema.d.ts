@@ -799,6 +799,26 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/api/v1/tables": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * List the Iceberg tables that the brokers keep.
+         * @description Topics without Describe are left out.
+         */
+        get: operations["list_tables"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/api/v1/topics": {
         parameters: {
             query?: never;
@@ -1736,7 +1756,7 @@ export interface components {
             backups: components["schemas"]["ErasureDeadline"];
             description: string;
             disks: components["schemas"]["ErasureDeadline"];
-            /** @description `dead_letters`, `mirror`, `link_source` or `conflict`. */
+            /** @description `dead_letters`, `mirror`, `link_source`, `conflict` or `table`. */
             kind: string;
             /** @description The topic, the link's host, the source's brokers, or the conflict's id. */
             name: string;
@@ -2283,6 +2303,63 @@ export interface components {
                 /** @description Why it may not match what was meant; absent if there is no reason. */
                 warnings?: string[];
             })[];
+            /** @description The `cursor` of the next page; null on the last one. */
+            next_cursor: string | null;
+            /** @description The number of items on all pages. */
+            total: number;
+            /** @description Why the list may be incomplete, such as a broker that did not respond. */
+            warnings: string[];
+        };
+        /** @description One page of a list. */
+        Page_TableStatus: {
+            items: {
+                /**
+                 * Format: int32
+                 * @description The broker that keeps it: the leader of partition 0.
+                 */
+                broker: number | null;
+                /** Format: int64 */
+                bytes: number;
+                /** Format: int64 */
+                files: number;
+                gaps: components["schemas"]["TableGap"][];
+                /**
+                 * Format: int64
+                 * @description Offsets that are not in the table yet.
+                 */
+                lag_records: number;
+                /**
+                 * Format: int64
+                 * @description How long the oldest of them has waited.
+                 */
+                lag_seconds: number;
+                /** Format: int64 */
+                last_commit_ms: number | null;
+                /** @description The URL of its directory, or its name in an external catalog. */
+                location: string;
+                /** @description The URL of its current metadata file. */
+                metadata_location: string | null;
+                /** @description `append` or `latest`. */
+                mode: string;
+                /** @description Why it needs attention. */
+                reason: string | null;
+                /**
+                 * Format: int64
+                 * @description Since its writer started.
+                 */
+                records_read: number;
+                /** @description Identifies the stop or the gap. A broker resumes the table once the topic config `jangbu.table.resume` equals it. */
+                resume_token: string | null;
+                /** Format: int64 */
+                rows: number;
+                state: components["schemas"]["TableState"];
+                topic: string;
+                /**
+                 * Format: int64
+                 * @description Rows that hold a record's bytes and an error instead of its fields.
+                 */
+                undecodable: number;
+            }[];
             /** @description The `cursor` of the next page; null on the last one. */
             next_cursor: string | null;
             /** @description The number of items on all pages. */
@@ -2893,6 +2970,75 @@ export interface components {
         StreamWarning: {
             message: string;
         };
+        /** @description Offsets that were deleted before the table had them. */
+        TableGap: {
+            /**
+             * Format: int64
+             * @description The first missing offset.
+             */
+            from: number;
+            /** Format: int32 */
+            partition: number;
+            /**
+             * Format: int64
+             * @description The offset after the last missing one.
+             */
+            to: number;
+        };
+        /**
+         * @description What a table's writer is doing.
+         * @enum {string}
+         */
+        TableState: "starting" | "current" | "behind" | "gap" | "failing" | "stopped";
+        /** @description The Iceberg table of one topic. */
+        TableStatus: {
+            /**
+             * Format: int32
+             * @description The broker that keeps it: the leader of partition 0.
+             */
+            broker: number | null;
+            /** Format: int64 */
+            bytes: number;
+            /** Format: int64 */
+            files: number;
+            gaps: components["schemas"]["TableGap"][];
+            /**
+             * Format: int64
+             * @description Offsets that are not in the table yet.
+             */
+            lag_records: number;
+            /**
+             * Format: int64
+             * @description How long the oldest of them has waited.
+             */
+            lag_seconds: number;
+            /** Format: int64 */
+            last_commit_ms: number | null;
+            /** @description The URL of its directory, or its name in an external catalog. */
+            location: string;
+            /** @description The URL of its current metadata file. */
+            metadata_location: string | null;
+            /** @description `append` or `latest`. */
+            mode: string;
+            /** @description Why it needs attention. */
+            reason: string | null;
+            /**
+             * Format: int64
+             * @description Since its writer started.
+             */
+            records_read: number;
+            /** @description Identifies the stop or the gap. A broker resumes the table once the topic config `jangbu.table.resume` equals it. */
+            resume_token: string | null;
+            /** Format: int64 */
+            rows: number;
+            state: components["schemas"]["TableState"];
+            topic: string;
+            /**
+             * Format: int64
+             * @description Rows that hold a record's bytes and an error instead of its fields.
+             */
+            undecodable: number;
+        };
         /** @description How a topic follows a topic of another cluster. */
         TopicMirror: {
             /** @description The cluster link. Null without Describe on the cluster. */
@@ -3212,6 +3358,7 @@ export type PageQuota = components['schemas']['Page_Quota'];
 export type PageReassignment = components['schemas']['Page_Reassignment'];
 export type PageRestorePoint = components['schemas']['Page_RestorePoint'];
 export type PageStoredAcl = components['schemas']['Page_StoredAcl'];
+export type PageTableStatus = components['schemas']['Page_TableStatus'];
 export type PageTopicSummary = components['schemas']['Page_TopicSummary'];
 export type PageTransaction = components['schemas']['Page_Transaction'];
 export type PageUser = components['schemas']['Page_User'];
@@ -3255,6 +3402,9 @@ export type StartedRestore = components['schemas']['StartedRestore'];
 export type StoredAcl = components['schemas']['StoredAcl'];
 export type StreamEvent = components['schemas']['StreamEvent'];
 export type StreamWarning = components['schemas']['StreamWarning'];
+export type TableGap = components['schemas']['TableGap'];
+export type TableState = components['schemas']['TableState'];
+export type TableStatus = components['schemas']['TableStatus'];
 export type TopicMirror = components['schemas']['TopicMirror'];
 export type TopicPartitions = components['schemas']['TopicPartitions'];
 export type TopicSpace = components['schemas']['TopicSpace'];
@@ -4660,6 +4810,35 @@ export interface operations {
                 };
                 content: {
                     "application/json": components["schemas"]["SignOn"];
+                };
+            };
+            "4XX": components["responses"]["ClientError"];
+            "5XX": components["responses"]["ServerError"];
+        };
+    };
+    list_tables: {
+        parameters: {
+            query?: {
+                /** @description Only the table of this topic. */
+                topic?: string;
+                /** @description The most items to return. */
+                limit?: number;
+                /** @description The `next_cursor` of the previous page. */
+                cursor?: string;
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The tables, by topic */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Page_TableStatus"];
                 };
             };
             "4XX": components["responses"]["ClientError"];
