@@ -173,6 +173,7 @@ def randomised() -> list[Step]:
         rust_part("decoders with mutated input", 6, cases, "--lib", decoders),
         rust_part("schemas with mutated input", 6, cases, "--lib", ["fuzz_"]),
         rust_part("engine damage", 5, "JANGBU_DAMAGE_SEEDS=20", "--test=engine", damage),
+        rust_part("tables after 10,000 commits", 0, "JANGBU_TABLE_COMMITS=10000", "--test=tools", ["a_long_history"]),
         rust_part("ageing", 3, "JANGBU_AGEING_DAYS=400", "--test=node", ["ageing::"]),
         rust_part("cluster simulation with injected bugs", 3, "", "--test=injected_bugs", []),
         part("cluster simulation, seeds 1 to 220", f"{simulation} 1-220", build=BUILD_OPTIMISED_TESTS),
