@@ -1,4 +1,4 @@
-"""Backup, tiered reads, an outage and a restore with librdkafka, against SeaweedFS. Each step builds on the last.
+"""Backup, tiered reads, tables, an outage and a restore with librdkafka, against SeaweedFS. Each step builds on the last.
 
 Usage: s3.py JANGBU
 """
@@ -131,6 +131,23 @@ class Scenario:
             with self.consumer("tiered", 0) as consumer:
                 self.expect(consumer, 0, BEFORE_OUTAGE)
 
+    def tables_are_filled_from_the_tier_and_merged(self) -> None:
+        with self.node("original", "--table-store", f"s3://{BUCKET}/lake"):
+
+            def table(*arguments: str) -> Any:
+                return json.loads(self.run("table", *arguments, "--json", "--brokers", self.kafka).splitlines()[0])
+
+            def sync(topic: str) -> Any:
+                return table("sync", topic, "--to", f"s3://{BUCKET}/own/{topic}", "--once", "--keep-snapshots", "1s")
+
+            assert sync("tiered")["rows"] == BEFORE_OUTAGE
+            self.run("topic", "create", "small", "--config=jangbu.table=append", "--brokers", self.kafka)
+            for count in range(1, 9):
+                self.produce("small", VALUES[:20])
+                status = sync("small")
+                assert (status["rows"], status["files"]) == (20 * count, count % 8 or 1), status
+            wait_until(lambda: table("status", "small")["rows"] == status["rows"], "the broker's table", TIMEOUT_S)
+
     def an_outage_stops_no_restart_or_produce_and_skips_no_record(self) -> None:
         self.proxy.is_down = True
         with self.node("original") as node, self.consumer("tiered", 0) as waiting:
@@ -176,6 +193,7 @@ def main() -> None:
         for step in (
             scenario.wrong_settings_are_named,
             scenario.records_are_backed_up_and_tiered,
+            scenario.tables_are_filled_from_the_tier_and_merged,
             scenario.an_outage_stops_no_restart_or_produce_and_skips_no_record,
             scenario.a_restored_cluster_does_not_need_the_original_objects,
         ):
