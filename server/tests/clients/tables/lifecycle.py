@@ -10,7 +10,7 @@ from harness import PATIENCE_SECONDS, wait_until
 from pyiceberg.exceptions import NoSuchTableError
 
 from tables.formats import avro, encode, name, ratio, record
-from tables.readers import POSITION
+from tables.readers import POSITION, Address
 from tables.site import Site, Topic
 
 KEYS = 100
@@ -56,6 +56,12 @@ def wait_until_current(topic: Topic) -> None:
         return {tuple(row[name] for name in POSITION) for row in found} == wanted
 
     wait_until(is_current, f"the table {topic.name} has the topic's records", pause=0.2)
+
+
+def host(topic: Topic) -> None:
+    site = topic.site
+    topic.table = Address(topic.name, site.home / "hosted" / topic.name, f"http://{site.node.http}/iceberg")
+    site.run("config", "set", "topic", topic.name, f"jangbu.table={topic.mode}", "jangbu.table.interval.ms=1000")
 
 
 def only_committed_transactions_are_rows(site: Site) -> None:
@@ -146,14 +152,21 @@ def a_recreated_topic_stops_the_table_until_it_is_resumed(topic: Topic) -> None:
 
 @in_both_modes
 def the_broker_keeps_a_table_and_serves_its_catalog(topic: Topic) -> None:
-    site = topic.site
-    topic.table = topic.table._replace(catalog=f"http://{site.node.http}/iceberg")
     write(topic)
-    site.run("config", "set", "topic", topic.name, f"jangbu.table={topic.mode}", "jangbu.table.interval.ms=1000")
+    host(topic)
+    wait_until(lambda: any(topic.table.directory.glob("metadata/*")), "the broker creates the table")
     wait_until_current(topic)
     write(topic)
     wait_until_current(topic)
     topic.check(["name"])
+
+
+def a_table_that_is_not_written_yet_is_unknown_to_the_catalog(site: Site) -> None:
+    topic = Topic(site)
+    write(topic)
+    host(topic)
+    # Fails on any error but NoSuchTable.
+    wait_until_current(topic)
 
 
 TESTS = [
@@ -163,5 +176,6 @@ TESTS = [
     a_paused_writer_repeats_nothing_of_a_second_one,
     small_files_are_merged,
     a_recreated_topic_stops_the_table_until_it_is_resumed,
+    a_table_that_is_not_written_yet_is_unknown_to_the_catalog,
     the_broker_keeps_a_table_and_serves_its_catalog,
 ]
