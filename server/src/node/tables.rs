@@ -59,6 +59,7 @@ pub(super) fn start(node: &Node, destinations: Option<Destinations>, memory: usi
     let (broker, access) = (Arc::clone(&node.broker), Access::new(node));
     node.tasks.spawn(platform::task(async move {
         let supervise = async {
+            tables.destinations.prepare().await;
             let thread = start_thread(broker.draining.clone()).await;
             let thread = thread.map_err(|error| format!("cannot start a thread: {error}"));
             loop {
@@ -142,8 +143,8 @@ impl Host for Tables {
     }
 
     fn load<'a>(&'a self, topic: &'a str) -> BoxFuture<'a, Result<Loaded, String>> {
-        Box::pin(async move {
-            self.destinations.of(topic).load().await.map_err(|error| error.to_string())
-        })
+        Box::pin(
+            async move { self.destinations.load(topic).await.map_err(|error| error.to_string()) },
+        )
     }
 }

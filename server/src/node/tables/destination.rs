@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use jangbu_base::config::{Config, read_secret};
+use jangbu_broker::tables::Loaded;
 use jangbu_remote::Store;
 use jangbu_tables::{Destination, OpenStore, Rest, RestAuth, RestSettings};
 
@@ -45,6 +46,25 @@ impl Destinations {
                 open: Arc::clone(open),
             },
         }
+    }
+
+    /// Creates a local store's directory, so that the catalog can tell a new table from an outage.
+    pub(super) async fn prepare(&self) {
+        if let Self::Directory(root) = self {
+            // A table's writer tries again, and reports the error.
+            let _ = root.create_directory().await;
+        }
+    }
+
+    pub(super) async fn load(&self, topic: &str) -> jangbu_tables::Result<Loaded> {
+        let loaded = self.of(topic).load().await;
+        // A local table has no directory until its writer has started.
+        if let (Err(_), Self::Directory(root)) = (&loaded, self)
+            && root.names_after(&format!("{topic}/metadata"), "").await?.is_empty()
+        {
+            return Ok(None);
+        }
+        loaded
     }
 
     pub(super) fn describe(&self, topic: &str) -> String {

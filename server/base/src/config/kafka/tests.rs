@@ -358,7 +358,7 @@ fn keys_synonyms_and_documentation_come_only_when_asked_for() {
     let rows = describe_topic(&map(&[]), &BrokerConfigs::default(), &ask);
     assert_eq!(rows[0].documentation, topic_config("retention.ms").map(|def| def.doc));
     let all = Ask { keys: Some(&[]), ..Ask::default() };
-    assert_eq!(describe_topic(&map(&[]), &BrokerConfigs::default(), &all).len(), 48);
+    assert_eq!(describe_topic(&map(&[]), &BrokerConfigs::default(), &all).len(), 52);
 }
 
 #[test]
