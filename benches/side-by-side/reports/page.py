@@ -1,6 +1,7 @@
-"""Publishes a run: rewrites the tables of docs/benchmarks.md and README.md, and adds its results to those in docs/charts.
+"""Publishes a run: rewrites the tables of the results pages and README.md, and adds its results to those in docs/charts.
 
-Only the text between `<!-- bench:NAME -->` and `<!-- end of NAME -->` is replaced. The run needs three rounds.
+Only the text between `<!-- bench:NAME -->` and `<!-- end of NAME -->` is replaced. A table belongs to the page that has its
+markers, so moving them moves it. The run needs three rounds.
 """
 
 import json
@@ -12,8 +13,9 @@ from reports.stats import Row, figures, merged, parse
 from reports.tables import content, header, images
 
 ROUNDS_MIN = 3
+MANUAL, RESULTS, README = "docs/benchmarks.md", "benches/RESULTS.md", "README.md"
 LEGEND = """Cells show the median and range. A ratio is jangbu's median over the other's, and is bold where jangbu loses.
-docs/benchmarks.md describes the workloads."""
+docs/benchmarks.md and benches/RESULTS.md describe the workloads."""
 MARKED = re.compile(r"(<!-- bench:([\w-]+) -->)(\n?).*?(<!-- end of \2 -->)", re.S)
 
 
@@ -24,6 +26,14 @@ def fill(page, texts):
     if missing or unknown:
         raise ValueError(f"missing markers: {missing or 'none'}; unknown markers: {unknown or 'none'}")
     return MARKED.sub(lambda found: f"{found[1]}{found[3]}{texts[found[2]]}{found[3]}{found[4]}", page)
+
+
+def filled_pages(root: Path, texts: dict[str, str]) -> dict[str, str]:
+    """Both results pages, by path, with each of `texts` on exactly one of them."""
+    manual = (root / MANUAL).read_text()
+    main = {name: text for name, text in texts.items() if f"<!-- bench:{name} -->" in manual}
+    others = {name: text for name, text in texts.items() if name not in main}
+    return {MANUAL: fill(manual, main), RESULTS: fill((root / RESULTS).read_text(), others)}
 
 
 def write_charts(folder, charts):
@@ -54,7 +64,8 @@ def publish(rows: list[Row], root: Path) -> None:
     texts, charts = content(rows)
     found = figures(rows)
     readme = {"headline": summary.readme(found, ROUNDS_MIN), "single-producer": summary.slow_disk(found)}
-    for name, marked in (("docs/benchmarks.md", texts), ("README.md", readme)):
-        (root / name).write_text(fill((root / name).read_text(), marked))
+    pages = filled_pages(root, texts) | {README: fill((root / README).read_text(), readme)}
+    for name, text in pages.items():
+        (root / name).write_text(text)
     write_charts(root / "docs/charts", charts)
     kept.write_text("".join(json.dumps(row) + "\n" for row in rows))

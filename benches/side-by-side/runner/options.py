@@ -107,7 +107,7 @@ QUEUES = [
 MISSES = [
     Option("--parts", some_of(misses.ROLES), ",".join(misses.ROLES), "comma-separated parts"),
     Option("--megabytes", count, 100, "the values to produce for each part", 2),
-    Option("--check", None, False, "fail if a total is over a tenth above that in docs/benchmarks.md"),
+    Option("--check", None, False, "fail if a total is over a tenth above that in benches/RESULTS.md"),
     Option("--profiles", directory, None, "a directory that keeps the profiles, for callgrind_annotate"),
 ]
 FORMATS = [

@@ -1,4 +1,4 @@
-"""Write the tables of docs/benchmarks.md and README.md from the results of `suites`.
+"""Write the tables of docs/benchmarks.md, benches/RESULTS.md and README.md from the results of `suites`.
 
 The run needs three rounds. In docs/charts/raw.jsonl, its results replace those of the same workloads; the others stay.
 """
@@ -16,7 +16,7 @@ def measure(options: argparse.Namespace, _work: str) -> Row:
     if not any("header" in row for row in rows):
         raise ValueError(f"{options.raw} is not a result file of `bench suites`")
     page.publish(rows, ROOT)
-    return {"written": ["docs/benchmarks.md", "docs/charts", "README.md"]}
+    return {"written": [page.MANUAL, page.RESULTS, "docs/charts", page.README]}
 
 
 def report(results: Row) -> Iterator[str]:

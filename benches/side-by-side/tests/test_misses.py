@@ -43,3 +43,8 @@ class Misses(unittest.TestCase):
         (page,) = misses.report({"roles": {"leader": profile.by_part(PROFILE)}})
         grown = {"leader": {"All": {"misses": 32, "allocations": 6}}}
         self.assertEqual(list(misses.regressions(grown, page)), ["Leader, allocations: 6.0, up from 5.0"])
+
+    def test_every_total_is_published_where_the_check_reads_it(self):
+        grown = {role: {"All": dict.fromkeys(profile.COUNTS, 1e9)} for role in misses.ROLES}
+        found = list(misses.regressions(grown, misses.PUBLISHED.read_text()))
+        self.assertEqual(len(found), len(misses.ROLES) * len(profile.COUNTS))

@@ -141,9 +141,9 @@ class Page(unittest.TestCase):
     def test_publishing_fills_the_page_and_the_readme_and_can_be_repeated_from_the_kept_results(self):
         rows = [*ROWS, *(row("keyed", side, "capacity", mb_per_s=v) for side in ("baseline", "jangbu") for v in (7, 8, 9))]
         with tempfile.TemporaryDirectory() as folder:
-            root, names = Path(folder), ("README.md", "docs/benchmarks.md")
-            (root / "docs").mkdir()
+            root, names = Path(folder), (page.README, page.MANUAL, page.RESULTS)
             for name in names:
+                (root / name).parent.mkdir(exist_ok=True)
                 shutil.copy(ROOT / name, root / name)
             page.publish(rows, root)
             first = [(root / name).read_text() for name in names]
@@ -151,6 +151,7 @@ class Page(unittest.TestCase):
                 self.assertIn(figure, text)
                 self.assertNotIn("Baseline", text)
             self.assertIn("<!-- bench:replication -->\nNot measured in this run.", first[1])
+            self.assertIn("<!-- bench:racks -->\nNot measured in this run.", first[2])
             page.publish(stats.parse((root / "docs/charts/raw.jsonl").read_text()), root)
             self.assertEqual([(root / name).read_text() for name in names], first)
 
@@ -170,8 +171,17 @@ class Page(unittest.TestCase):
 
     def test_the_published_tables_are_those_of_the_published_results(self):
         texts, _ = tables.content(stats.parse((ROOT / "docs/charts/raw.jsonl").read_text()))
-        published = (ROOT / "docs/benchmarks.md").read_text()
-        self.assertEqual(page.fill(published, texts), published)
+        for name, text in page.filled_pages(ROOT, texts).items():
+            self.assertEqual(text, (ROOT / name).read_text(), name)
+
+    def test_a_table_on_both_pages_or_on_neither_is_an_error(self):
+        with tempfile.TemporaryDirectory() as folder:
+            root = Path(folder)
+            for name in (page.MANUAL, page.RESULTS):
+                (root / name).parent.mkdir()
+                (root / name).write_text(self.PAGE)
+            with self.assertRaisesRegex(ValueError, r"missing markers: \['c'\]; unknown markers: \['a', 'b'\]"):
+                page.filled_pages(root, {"a": "", "b": "", "c": ""})
 
     def test_two_rounds_are_not_published(self):
         with tempfile.TemporaryDirectory() as folder, self.assertRaisesRegex(ValueError, "need 3 rounds"):

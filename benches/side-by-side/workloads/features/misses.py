@@ -23,7 +23,7 @@ from reports.markdown import markdown
 from reports.stats import Row
 
 TOPIC = "keyed"
-PUBLISHED = ROOT / "docs/benchmarks.md"
+PUBLISHED = ROOT / "benches/RESULTS.md"
 GROWTH_MAX = 1.1
 
 

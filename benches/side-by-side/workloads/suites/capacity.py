@@ -1,6 +1,6 @@
 """Benchmark what a broker can take and replay, with a client that leaves it the CPUs. Neither broker compresses.
 
-The workloads are described in docs/benchmarks.md, and headline.py renders their results.
+The workloads are described in docs/benchmarks.md and benches/RESULTS.md, and headline.py renders their results.
 """
 
 from collections.abc import Iterator

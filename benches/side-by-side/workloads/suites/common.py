@@ -1,6 +1,6 @@
 """Benchmark one node with what people run: many producers with default settings, keys, tailing consumers and a backlog.
 
-The workloads are described in docs/benchmarks.md, and headline.py renders their results.
+The workloads are described in benches/RESULTS.md, and headline.py renders their results.
 """
 
 from collections.abc import Iterator

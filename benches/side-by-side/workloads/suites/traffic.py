@@ -1,6 +1,6 @@
 """Benchmark one node of jangbu and of Kafka with typical traffic: JSON in small batches, read by several consumers.
 
-The workloads are described in docs/benchmarks.md, and headline.py renders their results.
+The workloads are described in docs/benchmarks.md and benches/RESULTS.md, and headline.py renders their results.
 """
 
 import os
