@@ -46,7 +46,7 @@ const SCANS: u32 = 4;
 /// So much of the end of a remote tier is read for the producers that may retry.
 const RECALLED_BYTES: u64 = 16 << 20;
 /// How long a write waits for disk space before the restore fails.
-const ROOM_TIMEOUT: Duration = Duration::from_secs(10);
+const SPACE_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -369,9 +369,9 @@ impl Job<'_> {
         self.replica.blocking(move || seed.push(batches).map(|()| seed)).await
     }
 
-    /// Waits for room, because recent writes count twice until they are flushed and measured.
+    /// Waits for free space, because recent writes count twice until they are flushed and measured.
     async fn admit(&self, bytes: u64) -> Result<Grant, Error> {
-        let (disk, deadline) = (&self.seeder.disk, Instant::now() + ROOM_TIMEOUT);
+        let (disk, deadline) = (&self.seeder.disk, Instant::now() + SPACE_TIMEOUT);
         loop {
             match disk.admit(Priority::Records, bytes) {
                 Err(_) if Instant::now() < deadline => tokio::time::sleep(RETRY).await,

@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn abandoned_jobs_make_room_for_new_ones() {
+    async fn abandoned_jobs_are_evicted_for_new_ones() {
         let jobs = Jobs::default();
         let requests: Vec<_> = (0..JOBS_MAX).map(|_| start(&jobs).unwrap()).collect();
         assert_eq!(start(&jobs).unwrap_err().code, ResponseError::ThrottlingQuotaExceeded);

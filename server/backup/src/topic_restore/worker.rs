@@ -308,11 +308,11 @@ impl Worker {
             .filter(|replica| self.broker.engine.replica(replica.group()).is_none())
             .map(|replica| replica.stored_bytes().saturating_sub(replica.tiered_bytes()))
             .sum();
-        let room = self.broker.disk.room(Priority::Records);
-        if needed > room {
-            let (needed, room) = (needed.div_ceil(1 << 20), room >> 20);
+        let free_bytes = self.broker.disk.room(Priority::Records);
+        if needed > free_bytes {
+            let (needed, free_bytes) = (needed.div_ceil(1 << 20), free_bytes >> 20);
             return Err(Stop::Fail(format!(
-                "it needs {needed} MiB of disk space, but {room} MiB are available"
+                "it needs {needed} MiB of disk space, but {free_bytes} MiB are available"
             )));
         }
         let class = retention::class(&retention::local(&topic.settings, &topic.extra));
