@@ -3,7 +3,6 @@
 //! Nothing here knows topics, partitions or requests.
 
 pub mod admission;
-pub mod answers;
 pub mod background;
 pub mod cpu;
 pub mod demand;
@@ -14,5 +13,6 @@ pub mod journal;
 pub mod metrics;
 pub mod pool;
 pub mod quotas;
+pub mod responses;
 pub mod slots;
 pub mod spill;

@@ -47,7 +47,7 @@ pub struct Sizes {
     pub cache: usize,
     /// What leaders' newest batches may take of `read_cache` while that is unused. 0 if `cache_bytes` is configured.
     pub cache_loan: usize,
-    /// Requests taken in and not yet answered.
+    /// Requests taken in and awaiting a response.
     pub requests: usize,
     /// What members of groups say about themselves, beside `memory`.
     pub members: usize,
@@ -58,7 +58,7 @@ pub struct Sizes {
     /// Encrypted responses that clients have yet to read, beside `memory`.
     pub tls: usize,
     /// Records read for clients that have not taken them yet.
-    pub answers: usize,
+    pub responses: usize,
     /// Blocks of buckets, mostly of their indexes, and of `meta`: each has a cache of this size.
     pub(crate) block_cache: usize,
     /// Blocks of key indexes, beside `memory`: look-ups by key alone fill it.
@@ -69,7 +69,7 @@ pub struct Sizes {
     pub remote_cache: usize,
     /// The Iceberg tables that the node keeps, beside `memory`. 0 without a place for them.
     pub tables: usize,
-    /// A bucket on disk: its tables are as large as a memtable, and a read looks at all of them.
+    /// A bucket on disk: its SST files are as large as a memtable, and a read looks at all of them.
     pub bucket: u64,
 }
 
@@ -83,7 +83,7 @@ impl Sizes {
         let shares = Self::share_out(config.memory.unwrap_or_else(|| default_memory(machine)));
         let mut sizes = Self { available: machine, ..shares };
         if let Some(machine) = machine.filter(|_| config.memory.is_none()) {
-            // A quarter of the machine, as far as it has room beside the rest.
+            // A quarter of the machine, as far as it has memory beside the rest.
             let spare = (machine / 4).min(machine.saturating_sub(shares.resident));
             sizes.key_cache = (spare / 2).max(shares.key_cache).min(KEY_CACHE_MAX);
             sizes.read_cache = (spare / 4).max(shares.read_cache).min(READ_CACHE_MAX);
@@ -107,14 +107,14 @@ impl Sizes {
     }
 
     /// Three eighths for memtables, a quarter for newest batches, an eighth for requests, a sixteenth each for the queue and for
-    /// answers, the rest for blocks.
+    /// responses, the rest for blocks.
     fn share_out(memory: usize) -> Self {
         let memtables = (memory / 8 * 3).max(4 * MIB);
         let memtable = (memtables / 2).clamp(MIB, 128 * MIB);
         let queue = (memory / 16).max(4 * MIB);
         let (cache, requests) = (memory / 4, (memory / 8).max(4 * MIB));
-        let answers = (memory / 16).max(2 * MIB);
-        let taken = memtables + queue + cache + requests + answers;
+        let responses = (memory / 16).max(2 * MIB);
+        let taken = memtables + queue + cache + requests + responses;
         let blocks = memory.saturating_sub(taken);
         Self {
             memory,
@@ -130,7 +130,7 @@ impl Sizes {
             transactions: memory / 8,
             producers: (memory / 8).max(32 * MIB),
             tls: memory / 16,
-            answers,
+            responses,
             block_cache: (blocks / 2).max(MIB),
             key_cache: (memory / 8).clamp(MIB, KEY_CACHE_MAX),
             read_cache: (memory / 8).max(2 * MIB),
@@ -140,10 +140,10 @@ impl Sizes {
         }
     }
 
-    /// The resident size near which the caches are emptied. It leaves them room beside the replicas, as far as the machine has it.
+    /// The resident size near which the caches are emptied. It leaves them space beside the replicas, as far as the machine has it.
     pub fn resident_with(&self, replicas: usize) -> usize {
-        let room = self.available.map_or(usize::MAX, |available| available / 8 * 7);
-        (self.resident + replicas * REPLICA_BYTES).min(room).max(self.resident)
+        let usable = self.available.map_or(usize::MAX, |available| available / 8 * 7);
+        (self.resident + replicas * REPLICA_BYTES).min(usable).max(self.resident)
     }
 
     /// Batches that are prefetched for consumers and not yet served.
@@ -176,7 +176,7 @@ impl Sizes {
             queue = mib(self.queue),
             cache = mib(self.cache),
             requests = mib(self.requests),
-            answers = mib(self.answers),
+            answers = mib(self.responses),
             transactions = mib(self.transactions),
             tls = mib(self.tls),
             blocks = mib(2 * self.block_cache),
@@ -218,7 +218,7 @@ mod tests {
                 + sizes.queue
                 + sizes.cache
                 + sizes.requests
-                + sizes.answers
+                + sizes.responses
                 + 2 * sizes.block_cache;
             assert!(parts <= sizes.memory, "{mib} MiB: {sizes:?}");
             assert_eq!(sizes.engine().validate(), Ok(()), "{mib} MiB");

@@ -66,13 +66,13 @@ pub struct Config {
     /// one percent of the machine, at least 256 MiB unless that is more than an eighth of it.
     #[serde(deserialize_with = "units::optional_bytes")]
     pub memory: Option<usize>,
-    /// Bytes of produce requests taken in and not yet answered, over all connections; above it
+    /// Bytes of produce requests taken in and awaiting a response, over all connections; above it
     /// connections are not read from. Default: an eighth of `memory`.
     #[serde(deserialize_with = "units::optional_bytes")]
     pub produce_bytes_max: Option<usize>,
     /// How long a request above 16 KiB may take to arrive, in ms, beside one second for each MiB; the
-    /// connection is closed then. Until it has arrived it takes up room of `produce_bytes_max`. In the
-    /// same time, at most 5 s, a client must take a mebibyte of an answer while others wait for its room.
+    /// connection is closed then. Until it has arrived it counts against `produce_bytes_max`. In the
+    /// same time, at most 5 s, a client must take a mebibyte of a response while others wait for its memory.
     /// Default 30,000.
     #[serde(deserialize_with = "units::duration_ms")]
     pub request_arrival_ms: u64,
@@ -96,7 +96,7 @@ pub struct Config {
     /// How often retention is applied and space given back, in ms. Default 30,000.
     #[serde(deserialize_with = "units::duration_ms")]
     pub retention_check_ms: u64,
-    /// Bytes of the file system that stay free: below it new records are refused until room comes back.
+    /// Bytes of the file system that stay free: below it new records are refused until space is freed.
     /// Default: 5 %, at most 5 GiB, and at least what the engine may still have to write.
     #[serde(deserialize_with = "units::optional_bytes")]
     pub disk_reserve_bytes: Option<u64>,

@@ -1,4 +1,4 @@
-//! Which Kafka error codes an answer carries, so that they can be counted where all answers pass.
+//! Which Kafka error codes a response carries, so that they can be counted where all responses pass.
 //!
 //! A new API needs a line here: its response, and the lists in it whose items have an `error_code`.
 
@@ -28,7 +28,7 @@ use kafka_protocol::messages::{
 use crate::protocol::extra_versions::list_offsets::TopicV0;
 use crate::protocol::proto::get::GetResponse;
 
-/// An answer that tells its error codes.
+/// A response that tells its error codes.
 #[diagnostic::on_unimplemented(
     note = "add a line for this response to server/base/src/protocol/codes.rs"
 )]
@@ -170,7 +170,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_code_of_an_answer_is_told() {
+    fn every_code_of_a_response_is_reported() {
         let partition = MetadataResponsePartition::default().with_error_code(5);
         let topic = MetadataResponseTopic::default()
             .with_error_code(3)

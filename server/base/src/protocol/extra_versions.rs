@@ -2,7 +2,7 @@
 //!
 //! | API | version | as | differs in |
 //! |---|---|---|---|
-//! | `ListOffsets` | 0 | 1 | several offsets a partition, no timestamp in the answer |
+//! | `ListOffsets` | 0 | 1 | several offsets a partition, no timestamp in the response |
 //! | `ListOffsets` | 11 | 10 | nothing |
 //! | `CreateTopics` | 0, 1 | 2 | v0: no `validate_only`, no message; both: no throttle time |
 //! | `DeleteTopics` | 0 | 1 | no throttle time |
@@ -29,7 +29,7 @@ pub enum Error {
     /// The client sent something else than the version says.
     #[error("malformed {0}")]
     Malformed(&'static str),
-    /// The answer does not fit the version's format.
+    /// The response does not fit the version's format.
     #[error("{0} too long for its length field")]
     TooLong(&'static str),
 }

@@ -8,13 +8,13 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, TryAcquireError};
 
 use super::demand::Demand;
 
-/// Frames up to this size are not counted against the bytes admitted, nor answers against their room.
+/// Frames up to this size are not counted against the bytes admitted, nor responses against response memory.
 pub const SMALL_FRAME_BYTES: usize = 16 << 10;
 
 /// One permit of the admission stands for this many bytes.
 const ADMISSION_UNIT_BYTES: usize = 1 << 10;
 
-/// Bounds the bytes of requests taken in and not yet answered, over all connections.
+/// Bounds the bytes of requests taken in and awaiting a response, over all connections.
 #[derive(Debug, Clone)]
 pub struct Admission {
     permits: Arc<Semaphore>,
@@ -34,7 +34,7 @@ impl Admission {
         self.total * ADMISSION_UNIT_BYTES
     }
 
-    /// Bytes that are admitted and not yet answered.
+    /// Bytes that are admitted and awaiting a response.
     pub fn taken_bytes(&self) -> usize {
         (self.total - self.permits.available_permits()) * ADMISSION_UNIT_BYTES
     }
@@ -44,7 +44,7 @@ impl Admission {
         &self.demand
     }
 
-    /// Waits until somebody waits for room, if a request of `bytes` has any.
+    /// Waits until somebody waits for memory, if a request of `bytes` has any.
     pub async fn wanted_of(&self, bytes: usize) {
         if bytes <= SMALL_FRAME_BYTES {
             return std::future::pending().await;
@@ -52,13 +52,13 @@ impl Admission {
         self.demand.waiting().await;
     }
 
-    /// Room for a request of `bytes` if there is any, and if nobody else is waiting for it.
+    /// Memory for a request of `bytes` if there is any, and if nobody else is waiting for it.
     pub fn admit_now(&self, bytes: usize) -> Result<Option<OwnedSemaphorePermit>, TryAcquireError> {
         let Some(units) = self.units(bytes) else { return Ok(None) };
         Arc::clone(&self.permits).try_acquire_many_owned(units).map(Some)
     }
 
-    /// Waits for room. Whoever waits longest gets it first, and a connection waits for one request at a
+    /// Waits for memory. Whoever waits longest gets it first, and a connection waits for one request at a
     /// time: so those that send much get no more than those that send little.
     pub async fn admit(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
         let units = self.units(bytes)?;
@@ -86,7 +86,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn whoever_waits_longest_for_room_gets_it_first() {
+    async fn whoever_waits_longest_for_memory_gets_it_first() {
         let admission = Admission::new(1 << 20);
         let all = admission.admit(1 << 20).await;
         assert_eq!(admission.taken_bytes(), 1 << 20);
@@ -94,13 +94,13 @@ mod tests {
         tokio::pin!(large);
         tokio::select! {
             biased;
-            _ = &mut large => panic!("there is no room"),
+            _ = &mut large => panic!("there is no memory"),
             () = std::future::ready(()) => {}
         }
         drop(all);
         assert!(admission.admit_now(300 << 10).is_err(), "the one that waits is not overtaken");
         let large = large.await;
-        assert!(admission.admit_now(100 << 10).unwrap().is_some(), "there is room beside it");
+        assert!(admission.admit_now(100 << 10).unwrap().is_some(), "there is memory beside it");
         drop(large);
         assert!(admission.admit_now(2 << 20).unwrap().is_some(), "one that is too large, alone");
         assert!(admission.admit_now(100).unwrap().is_none(), "a small one is not counted");

@@ -1,6 +1,6 @@
 //! Who waits for a memory pool, and how long a slow client may hold memory of it meanwhile.
 //!
-//! Not here: the pools (`admission.rs`, `answers.rs`).
+//! Not here: the pools (`admission.rs`, `responses.rs`).
 
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};

@@ -68,7 +68,7 @@ impl Disk {
         }
     }
 
-    /// As [`Budget::admit`], but waits up to `patience` for room.
+    /// As [`Budget::admit`], but waits up to `patience` for free space.
     async fn admit_within(
         &self,
         priority: Priority,

@@ -2,7 +2,7 @@
 //!
 //! Invariants:
 //! - Counting costs a few atomic additions a request or batch, never one a record, and takes no lock
-//!   but for answers with an error.
+//!   but for responses with an error.
 //! - Label values that clients choose are bounded by [`LABEL_BYTES_MAX`], and their series by `jangbu.metrics.max.series`.
 //!
 //! Not here: the `/metrics` page (`server/http/src/metrics.rs`), what the metrics mean (`docs/reference/metrics.md`).
@@ -102,7 +102,7 @@ pub enum Failure {
     Lost,
     /// What came was no request, or one that is not supported.
     Refused,
-    /// A large request did not arrive in time, or an answer was not taken.
+    /// A large request did not arrive in time, or a response was not taken.
     Slow,
 }
 
@@ -161,7 +161,7 @@ pub struct Metrics {
     pub throttled_nanos: Counter,
     /// The APIs that the node serves.
     pub apis: Vec<Key>,
-    /// By API key; none for those that are not answered.
+    /// By API key; none for those that get no response.
     pub durations: Vec<Option<Histogram>>,
     /// By API key and error code.
     pub errors: Mutex<BTreeMap<(i16, i16), u64>>,
@@ -249,8 +249,8 @@ impl Metrics {
         self.fetched_bytes.add(bytes as u64);
     }
 
-    /// Counts an answer, its errors and how long it took from `begun`, when its request was complete.
-    pub fn answered(&self, key: Key, begun: Instant, codes: &[i16]) {
+    /// Counts a response, its errors and how long it took from `begun`, when its request was complete.
+    pub fn count_response(&self, key: Key, begun: Instant, codes: &[i16]) {
         if let Some(Some(histogram)) = self.durations.get(index(key)) {
             histogram.observe_duration(begun.elapsed());
         }
@@ -269,7 +269,7 @@ impl Metrics {
         self.key_lookup_durations.observe_duration(took);
     }
 
-    /// Counts a request that was not read from its socket for `waited`, because no room was left.
+    /// Counts a request that was not read from its socket for `waited`, because no memory was left.
     pub fn throttled(&self, waited: Duration) {
         self.throttled_requests.add(1);
         self.throttled_nanos.add(u64::try_from(waited.as_nanos()).unwrap_or(u64::MAX));

@@ -188,7 +188,7 @@ impl Quotas {
     }
 }
 
-/// What an answer says about a pause.
+/// What a response says about a pause.
 pub fn throttle_ms(pause: Duration) -> i32 {
     i32::try_from(pause.as_millis()).unwrap_or(i32::MAX)
 }

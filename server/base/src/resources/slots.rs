@@ -40,7 +40,7 @@ pub struct Slots {
 }
 
 impl Slots {
-    /// Takes one of `bound` slots, if there is room. `pending` is the client's address if it has a handshake to do.
+    /// Takes one of `bound` slots, if one is free. `pending` is the client's address if it has a handshake to do.
     pub fn admit(
         &mut self,
         bound: usize,

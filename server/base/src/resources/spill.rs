@@ -187,8 +187,8 @@ impl Extent {
         for chunk in chunks {
             let mut rest = &chunk[..];
             while !rest.is_empty() {
-                let (file, position, room) = self.locate(at)?;
-                let (part, later) = rest.split_at(room.min(rest.len()));
+                let (file, position, bytes_left) = self.locate(at)?;
+                let (part, later) = rest.split_at(bytes_left.min(rest.len()));
                 file.write_all_at(part, position)?;
                 (at, rest) = (at + part.len(), later);
             }
@@ -199,8 +199,8 @@ impl Extent {
     fn read_blocking(&self, at: usize, bytes: usize) -> io::Result<Vec<u8>> {
         let (mut buffer, mut done) = (vec![0; bytes], 0);
         while done < bytes {
-            let (file, position, room) = self.locate(at + done)?;
-            let end = bytes.min(done + room);
+            let (file, position, bytes_left) = self.locate(at + done)?;
+            let end = bytes.min(done + bytes_left);
             file.read_exact_at(&mut buffer[done..end], position)?;
             done = end;
         }

@@ -296,7 +296,7 @@ impl AsyncWrite for WriteHalf {
 }
 
 impl Drop for WriteHalf {
-    /// Sends `close_notify` if the socket has room: OpenSSL clients report a close without it as an error.
+    /// Sends `close_notify` if the socket has space: OpenSSL clients report a close without it as an error.
     fn drop(&mut self) {
         let Self { socket, tls: Some(tls) } = self else { return };
         tls.close();

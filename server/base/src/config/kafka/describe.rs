@@ -1,4 +1,4 @@
-//! The rows of a DescribeConfigs answer (versions 1 to 4).
+//! The rows of a DescribeConfigs response (versions 1 to 4).
 //!
 //! A topic's value hides this broker's, which hides that of every broker, which hides what the broker was
 //! started with, which hides the default; the synonyms list all of them in that order. Rows come ordered
@@ -80,7 +80,7 @@ pub struct Synonym {
     pub source: Source,
 }
 
-/// One config in the answer.
+/// One config in the response.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Row {
     /// The config's name.

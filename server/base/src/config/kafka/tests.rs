@@ -1,7 +1,7 @@
 //! The tables agree with themselves and with Apache Kafka 4.4.0.
 //!
 //! The `.tsv` files beside this one were extracted from Kafka's own definitions and compared with
-//! what a started Kafka 4.4.0 broker answers to DescribeConfigs.
+//! what a started Kafka 4.4.0 broker returns for DescribeConfigs.
 
 use std::collections::{BTreeMap, BTreeSet};
 

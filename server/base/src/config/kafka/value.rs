@@ -83,7 +83,7 @@ pub enum Valid {
 /// One config: what it is called, what it may be, what it means.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ConfigDef {
-    /// Its name in requests and answers.
+    /// Its name in requests and responses.
     pub name: &'static str,
     /// The type of its values.
     pub kind: Kind,
@@ -93,7 +93,7 @@ pub struct ConfigDef {
     pub valid: Valid,
     /// Whether Kafka can change it only by a restart.
     pub read_only: bool,
-    /// Whether its value is hidden in answers.
+    /// Whether its value is hidden in responses.
     pub sensitive: bool,
     /// One sentence on its meaning.
     pub doc: &'static str,

@@ -1,6 +1,6 @@
 //! `ListOffsets` versions 0 and 11.
 //!
-//! Version 0 is older than the time index: it answers, newest first, the offsets at which segments
+//! Version 0 is older than the time index: it returns, newest first, the offsets at which segments
 //! began before a time. A partition here is a log of one segment.
 //!
 //! Not here: the offsets themselves (the handler).
@@ -29,18 +29,18 @@ const EARLIEST: i64 = -2;
 pub struct RequestV0 {
     /// As version 1 says it.
     pub request: ListOffsetsRequest,
-    /// How many offsets to answer, by the request's topics and their partitions.
+    /// How many offsets to return, by the request's topics and their partitions.
     pub max_num_offsets: Vec<Vec<i32>>,
 }
 
-/// The answer to a topic of a request of version 0.
+/// The response to a topic of a request of version 0.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TopicV0 {
     pub name: TopicName,
     pub partitions: Vec<PartitionV0>,
 }
 
-/// The answer to a partition of a request of version 0.
+/// The response to a partition of a request of version 0.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct PartitionV0 {
     pub partition_index: i32,
@@ -60,7 +60,7 @@ pub struct Segment {
 }
 
 impl Segment {
-    /// The offsets that version 0 answers, newest first and at most `max_num_offsets`: the end if it
+    /// The offsets that version 0 returns, newest first and at most `max_num_offsets`: the end if it
     /// existed at `timestamp`, and the start if nothing was appended after that time.
     pub fn offsets_before(self, timestamp: i64, max_num_offsets: i32, now_ms: i64) -> Vec<i64> {
         let empty = self.start >= self.end;

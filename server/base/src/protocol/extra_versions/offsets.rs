@@ -98,7 +98,7 @@ fn committed_topic(reader: &mut Reader<'_>) -> Result<OffsetCommitRequestTopic, 
     Ok(topic.with_partitions(partitions))
 }
 
-/// Writes the answer to a commit of version 10.
+/// Writes the response to a commit of version 10.
 ///
 /// # Errors
 /// When an array is too long for the format.

@@ -4,7 +4,7 @@
 //!
 //! Invariants:
 //! - A connection holds at most [`WRITE_BYTES_MAX`] of unsent records, one incomplete record, and two records of plaintext that
-//!   its reader had no room for. An idle connection holds none of them.
+//!   its reader had no space for. An idle connection holds none of them.
 //! - With a budget, unsent records beyond [`SMALL_BYTES`] are reserved in it. A write never waits for the budget.
 //! - The session's lock is shared only by the two halves of one connection, and is never held while waiting.
 
@@ -79,7 +79,7 @@ impl Decryptor {
         self.is_closed
     }
 
-    /// Ready once there is plaintext or the stream has ended, even if `buffer` has no room.
+    /// Ready once there is plaintext or the stream has ended, even if `buffer` has no space.
     pub(super) fn poll_read(
         &mut self,
         socket: &mut OwnedReadHalf,

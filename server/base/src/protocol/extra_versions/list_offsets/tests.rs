@@ -130,7 +130,7 @@ fn version_11_reads_tagged_fields_and_leaves_nothing() {
 }
 
 #[test]
-fn version_11_answers_the_bytes_of_version_10() {
+fn version_11_responds_with_the_bytes_of_version_10() {
     let partition = ListOffsetsPartitionResponse::default()
         .with_partition_index(3)
         .with_timestamp(-1)

@@ -72,7 +72,7 @@ fn counts_that_the_bytes_cannot_hold_are_malformed() {
 }
 
 #[test]
-fn answers_of_version_10_have_the_bytes_of_version_9_but_for_the_id() {
+fn responses_of_version_10_have_the_bytes_of_version_9_but_for_the_id() {
     let partition =
         OffsetCommitResponsePartition::default().with_partition_index(3).with_error_code(100);
     let topic = OffsetCommitResponseTopic::default().with_partitions(vec![partition; 200]);

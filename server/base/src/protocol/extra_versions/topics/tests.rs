@@ -78,7 +78,7 @@ fn lengths_that_lie_are_malformed() {
 }
 
 #[test]
-fn answers_to_creations_say_why_from_version_1_on() {
+fn responses_to_creations_say_why_from_version_1_on() {
     let result = |name, code, message| {
         CreatableTopicResult::default()
             .with_name(string(name).into())
@@ -116,7 +116,7 @@ fn a_deletion_of_version_0_is_one_of_version_1() {
 }
 
 #[test]
-fn an_answer_to_a_deletion_has_no_throttle_time() {
+fn a_response_to_a_deletion_has_no_throttle_time() {
     let result =
         DeletableTopicResult::default().with_name(Some(string("bc").into())).with_error_code(3);
     let response =
