@@ -162,18 +162,18 @@ pub struct Outcome<'a> {
     pub has_records: bool,
 }
 
-/// What one fetch reads, and how it is answered.
+/// What one fetch reads, and which kind of response it gets.
 #[derive(Debug)]
 pub struct Plan {
     partitions: Vec<PartitionFetch>,
     naming: Naming,
-    answer: Answer,
+    kind: ResponseKind,
 }
 
 #[derive(Debug)]
-enum Answer {
+enum ResponseKind {
     Sessionless,
-    /// Full, and the beginning of a session if there is room.
+    /// Full, and the beginning of a session if there is capacity.
     Opening(Principal),
     Incremental {
         id: i32,
@@ -193,11 +193,11 @@ impl Plan {
     #[cfg(test)]
     /// Whether the response may leave out what has not changed.
     pub(crate) fn is_incremental(&self) -> bool {
-        matches!(self.answer, Answer::Incremental { .. })
+        matches!(self.kind, ResponseKind::Incremental { .. })
     }
 
-    fn of_request(request: &FetchRequest, naming: Naming, answer: Answer) -> Self {
-        Self { partitions: listed(&request.topics, naming), naming, answer }
+    fn of_request(request: &FetchRequest, naming: Naming, kind: ResponseKind) -> Self {
+        Self { partitions: listed(&request.topics, naming), naming, kind }
     }
 }
 
@@ -253,7 +253,7 @@ pub struct FetchSessions {
 }
 
 impl FetchSessions {
-    /// No sessions yet, and room for as many as `limits` say.
+    /// No sessions yet, and capacity for as many as `limits` say.
     pub fn new(limits: Limits) -> Self {
         Self { cache: Mutex::new(Cache::new(limits)) }
     }
@@ -276,15 +276,15 @@ impl FetchSessions {
         now_ms: i64,
     ) -> Result<Plan, SessionError> {
         let naming = Naming::of(version);
-        let answer = match request.session_epoch {
-            EPOCH_INITIAL => Answer::Opening(owner.clone()),
-            EPOCH_FINAL => Answer::Sessionless,
+        let kind = match request.session_epoch {
+            EPOCH_INITIAL => ResponseKind::Opening(owner.clone()),
+            EPOCH_FINAL => ResponseKind::Sessionless,
             _ => return self.resume(owner, request, naming, now_ms),
         };
         if request.session_id != NO_SESSION {
             self.cache.lock().close(request.session_id, owner);
         }
-        Ok(Plan::of_request(request, naming, answer))
+        Ok(Plan::of_request(request, naming, kind))
     }
 
     fn resume(
@@ -301,7 +301,7 @@ impl FetchSessions {
         if locked.is_empty() {
             drop(locked);
             self.cache.lock().remove_exactly(id, &session);
-            return Ok(Plan::of_request(request, naming, Answer::Sessionless));
+            return Ok(Plan::of_request(request, naming, ResponseKind::Sessionless));
         }
         let epoch = locked.advance();
         let partitions = locked.partitions();
@@ -309,7 +309,7 @@ impl FetchSessions {
         if !self.cache.lock().touch(id, &session, now_ms) {
             return Err(SessionError::NotFound(id));
         }
-        Ok(Plan { partitions, naming, answer: Answer::Incremental { id, session, epoch } })
+        Ok(Plan { partitions, naming, kind: ResponseKind::Incremental { id, session, epoch } })
     }
 
     /// Takes the outcomes of the partitions of `plan`, in its order. Returns the response's session id, and the positions of the
@@ -324,15 +324,15 @@ impl FetchSessions {
         now_ms: i64,
     ) -> Result<(i32, Vec<usize>), SessionError> {
         let all = 0..outcomes.len();
-        match &plan.answer {
-            Answer::Sessionless => Ok((NO_SESSION, all.collect())),
-            Answer::Opening(owner) => {
+        match &plan.kind {
+            ResponseKind::Sessionless => Ok((NO_SESSION, all.collect())),
+            ResponseKind::Opening(owner) => {
                 let open = || Session::open(&plan.partitions, plan.naming, outcomes);
                 let id =
                     self.cache.lock().create(owner.clone(), plan.partitions.len(), now_ms, open);
                 Ok((id.unwrap_or(NO_SESSION), all.collect()))
             }
-            Answer::Incremental { id, session, epoch } => {
+            ResponseKind::Incremental { id, session, epoch } => {
                 Ok((*id, session.lock().news(*epoch, outcomes)?))
             }
         }

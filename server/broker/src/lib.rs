@@ -61,12 +61,12 @@ use crate::state::scrub::Scrub;
 use crate::state::{BehindHere, Report, Stalled};
 use jangbu_base::config::Config;
 use jangbu_base::resources::admission::Admission;
-use jangbu_base::resources::answers::AnswerRoom;
 use jangbu_base::resources::disk::Disk;
 use jangbu_base::resources::effort::Effort;
 use jangbu_base::resources::metrics::Metrics;
 use jangbu_base::resources::pool::Pool;
 use jangbu_base::resources::quotas::{self, Account, Quotas, Table};
+use jangbu_base::resources::responses::ResponseMemory;
 use jangbu_base::resources::spill::Spill;
 use jangbu_base::security::Security;
 use jangbu_controller::{Controller, Topic, TopicPartition};
@@ -116,10 +116,10 @@ pub struct Broker {
     pub catch_up: Arc<Throttle>,
     pub disk: Arc<Disk>,
     pub sessions: FetchSessions,
-    /// Room for requests that are taken in and not answered.
+    /// Memory for requests that are taken in and awaiting a response.
     pub admission: Admission,
-    /// Room for records that are read and not taken by their clients.
-    pub answers: AnswerRoom,
+    /// Memory for records that are read and not taken by their clients.
+    pub response_memory: ResponseMemory,
     /// Where the requests and responses of slow clients go when others need their memory.
     pub spill: Spill,
     /// Silent nodes that are not merely stalled.
@@ -233,9 +233,9 @@ impl Broker {
         let known = running.as_ref().and_then(|partition| {
             let leadership = partition.leadership();
             let broker = leadership.leader?.broker();
-            // Whoever was elected and has not applied an entry of its own term yet may not answer.
-            let answers = leadership.local || broker != self.id();
-            answers.then_some((broker, leadership.term))
+            // Whoever was elected and has not applied an entry of its own term yet may not serve requests.
+            let is_ready = leadership.local || broker != self.id();
+            is_ready.then_some((broker, leadership.term))
         });
         let image = self.controller.image();
         let newest = image.leader(group).into_iter().chain(known).max_by_key(|(_, term)| *term);
@@ -266,7 +266,7 @@ impl Broker {
         placed.map_or(Gaps::NONE, |placed| self.gaps(&placed))
     }
 
-    /// Whether enough of a partition's voters answer for this broker to lead it. Where they do not, another one may lead
+    /// Whether enough of a partition's voters respond for this broker to lead it. Where they do not, another one may lead
     /// by now, which this one cannot know: it must neither name itself nor give out what it has as the newest.
     pub fn hears_majority(&self, partition: &Partition) -> bool {
         partition.has_quorum()

@@ -1,10 +1,10 @@
-//! Answers who asks for keys: a client over Kafka's port, over HTTP, or another node on behalf of one.
+//! Responds to whoever asks for keys: a client over Kafka's port, over HTTP, or another node on behalf of one.
 //!
 //! Invariants:
-//! - The leader answers with what was committed when the request came, once it has heard that it still leads. Only
-//!   who says so is answered by any replica.
+//! - The leader responds with what was committed when the request came, once it has heard that it still leads. Only
+//!   a caller that accepts stale data is served by any replica.
 //! - Only records below the last stable offset count, and none of an aborted transaction.
-//! - An answer has a bound: so many records and bytes, and one record at least.
+//! - A response has a bound: so many records and bytes, and one record at least.
 //!
 //! Not here: the key index (the engine's `table.rs`), what a partition makes of it (`partition/keys.rs`), the wire
 //! (`handlers/get_keys.rs`, `server/http/src/keys.rs`), searching all partitions (`lookup/search.rs`).
@@ -34,14 +34,14 @@ use jangbu_replication::peer::{self, Request, Response};
 pub use jangbu_wire::partitioner::Partitioner;
 pub use search::{Searched, search_all, search_one};
 
-/// Keys of one answer, unless the request says how many.
+/// Keys of one response, unless the request says how many.
 const KEYS_DEFAULT: usize = 100;
 /// How long a request may take: one for a time may have to look at every record of its key.
 const TIME_MAX: Duration = Duration::from_secs(10);
 /// How long a majority may take to confirm that this broker leads.
 const CONFIRM_MAX: Duration = Duration::from_secs(5);
 
-/// Why there is no answer.
+/// Why there is no response.
 struct Refusal {
     code: ResponseError,
     message: String,
@@ -75,9 +75,9 @@ fn building() -> Refusal {
     refuse(ResponseError::CoordinatorLoadInProgress, text)
 }
 
-/// Answers a request for a partition that this broker leads, or has a replica of.
+/// Responds to a request for a partition that this broker leads, or has a replica of.
 #[boxed]
-pub async fn answer(broker: &Broker, request: GetRequest) -> GetResponse {
+pub async fn respond(broker: &Broker, request: GetRequest) -> GetResponse {
     let begun = Instant::now();
     counted(broker, begun, look_up_in_time(broker, request).await)
 }
@@ -108,9 +108,9 @@ fn counted(broker: &Broker, begun: Instant, found: Result<Found, Refusal>) -> Ge
     }
 }
 
-/// The same for any partition: who leads it is asked where this broker may not answer.
+/// The same for any partition: who leads it is asked where this broker may not respond.
 #[boxed]
-pub async fn answer_or_ask(broker: &Broker, request: GetRequest) -> GetResponse {
+pub async fn respond_or_forward(broker: &Broker, request: GetRequest) -> GetResponse {
     let encoded = request.encode_to_vec();
     let place = (request.topic.clone(), request.partition);
     let begun = Instant::now();
@@ -119,7 +119,7 @@ pub async fn answer_or_ask(broker: &Broker, request: GetRequest) -> GetResponse 
         Err(refusal) if refusal.code == code => {}
         here => return counted(broker, begun, here),
     }
-    // A forwarded lookup is counted by the leader, and here only if the leader does not answer.
+    // A forwarded lookup is counted by the leader, and here only if the leader does not respond.
     let failed = |message: String| counted(broker, begun, Err(refuse(code, message)));
     let Some(leader) = leader_of(broker, &place.0, place.1).filter(|id| *id != broker.id()) else {
         return failed(format!("partition {}-{} has no leader; retry", place.0, place.1));
@@ -147,14 +147,14 @@ pub async fn answer_or_ask(broker: &Broker, request: GetRequest) -> GetResponse 
     })
 }
 
-/// Answers another node.
+/// Responds to another node.
 ///
 /// # Errors
 /// When its request does not decode.
 #[boxed]
 pub async fn serve(broker: &Broker, get: Get) -> Result<Got, String> {
     let request = GetRequest::decode(get.request).map_err(|error| error.to_string())?;
-    let response = answer(broker, request).await;
+    let response = respond(broker, request).await;
     Ok(Got { response: response.encode_to_vec().into() })
 }
 
@@ -294,7 +294,7 @@ mod tests {
     }
 
     #[test]
-    fn one_record_of_a_key_and_a_hundred_keys_are_answered_unless_more_are_asked_for() {
+    fn one_record_of_a_key_and_a_hundred_keys_are_returned_unless_more_are_asked_for() {
         assert_eq!(checked(of_key()), Ok((i64::MAX, 1)));
         assert_eq!(checked(of_prefix()), Ok((i64::MAX, 100)));
         assert_eq!(checked(GetRequest { limit: 7, ..of_key() }), Ok((i64::MAX, 7)));

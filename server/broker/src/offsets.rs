@@ -91,7 +91,7 @@ fn is_empty(batch: &Entry) -> bool {
     Header::parse_stored(&batch.payload).is_ok_and(|header| header.record_count == 0)
 }
 
-/// Where `record` of a batch is. A batch whose records cannot be read is answered with its first offset: a reader from
+/// Where `record` of a batch is. A batch whose records cannot be read yields its first offset: a reader from
 /// there misses nothing.
 fn found(entry: &Entry, record: Option<RecordAt>) -> Found {
     let whole = RecordAt { offset: entry.base_offset, timestamp: entry.max_timestamp };

@@ -42,7 +42,7 @@ use jangbu_replication::consensus::{self, Network, ReplicaId, force, repaired};
 use jangbu_replication::partition::{
     DiskReads, Partition, Quick, Readers, RemoteReads, Shared, Terms,
 };
-use jangbu_replication::producers::Room;
+use jangbu_replication::producers::MemoryBudget;
 
 /// Partitions started or stopped at the same time.
 const PARALLEL_MAX: usize = 64;
@@ -91,7 +91,8 @@ impl Replicas {
             quick: Arc::new(Quick::new(cores)),
             remote,
         };
-        let producers = Arc::new(Room::new(sizes.producers, engine.directory().to_owned(), volume));
+        let producers =
+            Arc::new(MemoryBudget::new(sizes.producers, engine.directory().to_owned(), volume));
         Ok(Self {
             losses: jangbu_panics::sync::Mutex::new(losses::Losses::load(&engine)),
             broker: controller.broker(),
@@ -118,13 +119,13 @@ impl Replicas {
         self.version.subscribe()
     }
 
-    /// Changes when a leader, here or elsewhere, begins to answer for a partition that runs here.
+    /// Changes when a leader, here or elsewhere, begins to serve a partition that runs here.
     pub fn terms(&self) -> &Terms {
         &self.shared.terms
     }
 
     /// The memory and the file for producer state.
-    pub fn producers(&self) -> &Room {
+    pub fn producers(&self) -> &MemoryBudget {
         &self.shared.producers
     }
 
@@ -180,7 +181,7 @@ impl Replicas {
 
     /// Starts what the image wants here and is not running, stops and deletes what it does not want. A partition
     /// that cannot be started is fenced until the next start of the node; the others go on. False when something is
-    /// left to do that must wait until the metadata group answers.
+    /// left to do that must wait until the metadata group responds.
     ///
     /// # Errors
     /// The first partition that could not be deleted, with the reason. The node cannot go on.

@@ -15,5 +15,5 @@ pub fn progress_time(broker: &Broker) -> Duration {
 
 /// Whether a client that read `taken` bytes in that interval holds memory that others wait for.
 pub fn holds_up(broker: &Broker, taken: usize) -> bool {
-    taken < PROGRESS_BYTES && broker.answers.is_wanted()
+    taken < PROGRESS_BYTES && broker.response_memory.is_wanted()
 }

@@ -2,7 +2,7 @@
 //!
 //! Markers and log start moves commit only after the batches before them, so a batch that no majority can store would block
 //! the deletion that frees the space. Two rules prevent that:
-//! - A leader accepts a batch only if a majority of the replicas reports room for it.
+//! - A leader accepts a batch only if a majority of the replicas reports free space for it.
 //! - A follower uses its reserve only for batches that its partition cannot do without.
 //!
 //! Not here: the budget of this node (`resources/disk.rs`).
@@ -31,7 +31,7 @@ pub enum NoSpace {
 }
 
 impl NoSpace {
-    /// Since when the disk is full; `None` if there is only too little room at the moment.
+    /// Since when the disk is full; `None` if there is only too little free space at the moment.
     pub fn since(&self) -> Option<Instant> {
         match self {
             Self::Here(shortage) => shortage.since,
@@ -48,8 +48,12 @@ impl Broker {
     }
 
     /// The bytes that a broker, this one or another, can write before it refuses records.
-    pub(crate) fn room_of(&self, node: i32) -> u64 {
-        if node == self.id() { self.reported_room() } else { self.peers.room(node).bytes }
+    pub(crate) fn free_bytes_of(&self, node: i32) -> u64 {
+        if node == self.id() {
+            self.reported_free_bytes()
+        } else {
+            self.peers.free_space(node).bytes
+        }
     }
 
     /// Whether a broker, this one or another, refuses records.
@@ -57,7 +61,7 @@ impl Broker {
         if node == self.id() {
             return self.disk.is_short();
         }
-        self.peers.room(node).full_since.is_some() && self.is_connected_to(node)
+        self.peers.free_space(node).full_since.is_some() && self.is_connected_to(node)
     }
 
     /// A broker that cannot store the replica that a reassignment adds to it.
@@ -66,8 +70,8 @@ impl Broker {
         added.find(|id| self.is_full(*id))
     }
 
-    /// The room that is reported to peers; 0 only if the disk is full.
-    pub fn reported_room(&self) -> u64 {
+    /// The free space that is reported to peers; 0 only if the disk is full.
+    pub fn reported_free_bytes(&self) -> u64 {
         if self.disk.is_short() { 0 } else { self.disk.room(Priority::Records).max(1) }
     }
 
@@ -98,7 +102,7 @@ impl Broker {
             self.check_followers(partition, replicas, cost)?;
         }
         let grant = local()?;
-        self.others(replicas).for_each(|node| self.peers.use_room(node, cost));
+        self.others(replicas).for_each(|node| self.peers.deduct_free_bytes(node, cost));
         Ok(grant)
     }
 
@@ -112,18 +116,18 @@ impl Broker {
         let [last, applied] =
             [partition.last_index(), partition.applied_index()].map(Option::unwrap_or_default);
         let in_flight = last.0.saturating_sub(applied.0).saturating_mul(cost);
-        if self.peers.least_room(replicas) > in_flight {
+        if self.peers.least_free_bytes(replicas) > in_flight {
             return Ok(());
         }
-        let lacks_room = |node: &i32| self.peers.room(*node).bytes <= in_flight;
+        let lacks_space = |node: &i32| self.peers.free_space(*node).bytes <= in_flight;
         let is_alive = |node: &i32| self.is_connected_to(*node);
-        let short = self.others(replicas).filter(lacks_room).filter(is_alive);
+        let short = self.others(replicas).filter(lacks_space).filter(is_alive);
         // The one whose shortage is newest decides whether waiting may help.
-        let short = short.map(|node| (node, self.peers.room(node).full_since));
+        let short = short.map(|node| (node, self.peers.free_space(node).full_since));
         let Some((node, since)) = short.max_by_key(|(_, since)| (since.is_none(), *since)) else {
             return Ok(());
         };
-        let able = self.others(replicas).filter(|node| is_alive(node) && !lacks_room(node));
+        let able = self.others(replicas).filter(|node| is_alive(node) && !lacks_space(node));
         if able.count() >= replicas.len() / 2 {
             return Ok(());
         }

@@ -29,7 +29,7 @@ const METADATA_TOPIC: &str = "__cluster_metadata";
 /// How long a request waits at most for new partitions to have leaders.
 const READY_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Why a topic cannot be created, as Kafka answers it.
+/// Why a topic cannot be created, as Kafka reports it.
 #[derive(Debug, Clone)]
 pub struct Refusal {
     pub code: ResponseError,
@@ -259,7 +259,7 @@ pub fn check_space(broker: &Broker, topic: &str, partitions: &[Vec<i32>]) -> Res
 /// Creates a topic, whose partitions may have no leaders yet ([`wait_until_ready`]).
 ///
 /// # Errors
-/// As the controller answers.
+/// As the controller reports it.
 #[boxed]
 pub async fn create(
     broker: &Broker,

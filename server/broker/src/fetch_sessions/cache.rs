@@ -97,7 +97,7 @@ impl Cache {
         now_ms: i64,
         open: impl FnOnce() -> Session,
     ) -> Option<i32> {
-        if !self.make_room(size, now_ms) {
+        if !self.evict_for(size, now_ms) {
             return None;
         }
         let id = self.unused_id();
@@ -135,7 +135,7 @@ impl Cache {
         self.slots.insert(id, slot);
     }
 
-    fn make_room(&mut self, size: usize, now_ms: i64) -> bool {
+    fn evict_for(&mut self, size: usize, now_ms: i64) -> bool {
         self.fit(size, now_ms)
             && (self.slots.len() < self.limits.sessions_max
                 || self.evict_unused(now_ms)

@@ -106,7 +106,7 @@ fn planned(plan: &Plan) -> Vec<(i32, i64)> {
     plan.partitions().iter().map(|p| (p.partition, p.fetch_offset)).collect()
 }
 
-fn answered(responses: &[FetchableTopicResponse]) -> Vec<i32> {
+fn returned(responses: &[FetchableTopicResponse]) -> Vec<i32> {
     responses.iter().flat_map(|t| &t.partitions).map(|p| p.partition_index).collect()
 }
 
@@ -122,7 +122,7 @@ fn open(sessions: &FetchSessions, count: i32, now_ms: i64) -> i32 {
     sessions.finish(plan, &mut all, now_ms).unwrap()
 }
 
-/// Continues a session with a request that names nothing; returns what was planned and answered.
+/// Continues a session with a request that names nothing; returns what was planned and returned.
 fn go_on(
     sessions: &FetchSessions,
     (id, epoch): (i32, i32),
@@ -132,7 +132,7 @@ fn go_on(
     let order = plan.partitions().iter().map(|p| p.partition).collect();
     let mut all = responses(data);
     assert_eq!(sessions.finish(plan, &mut all, 0), Ok(id));
-    (order, answered(&all))
+    (order, returned(&all))
 }
 
 #[test]
@@ -159,7 +159,7 @@ fn a_new_last_stable_offset_is_reported_once() {
 }
 
 #[test]
-fn a_full_fetch_opens_a_session_and_is_answered_in_full() {
+fn a_full_fetch_opens_a_session_and_gets_a_full_response() {
     let sessions = FetchSessions::new(Limits::default());
     let plan = sessions.begin(&owner(), &request(0, 0, &[(1, 5), (0, 6)]), BY_NAME, 0).unwrap();
     assert!(!plan.is_incremental());
@@ -167,18 +167,18 @@ fn a_full_fetch_opens_a_session_and_is_answered_in_full() {
     let mut all = responses(vec![quiet(1), quiet(0)]);
     let id = sessions.finish(plan, &mut all, 0).unwrap();
     assert!(id > 0);
-    assert_eq!(answered(&all), [1, 0]);
+    assert_eq!(returned(&all), [1, 0]);
     assert_eq!(sessions.stats(), Stats { sessions: 1, partitions: 2, evictions: 0 });
 }
 
 #[test]
-fn a_fetch_without_a_session_is_answered_in_full_and_leaves_nothing_behind() {
+fn a_fetch_without_a_session_gets_a_full_response_and_leaves_nothing_behind() {
     let sessions = FetchSessions::new(Limits::default());
     for request in [request(0, -1, &[(0, 5)]), FetchRequest::default()] {
         let plan = sessions.begin(&owner(), &request, BY_NAME, 0).unwrap();
         let mut all = responses(vec![quiet(0)]);
         assert_eq!(sessions.finish(plan, &mut all, 0), Ok(NO_SESSION));
-        assert_eq!(answered(&all), [0]);
+        assert_eq!(returned(&all), [0]);
     }
     assert_eq!(sessions.stats(), Stats::default());
 }
@@ -196,7 +196,7 @@ fn a_full_fetch_closes_the_session_it_names() {
 }
 
 #[test]
-fn an_incremental_fetch_reads_all_partitions_and_answers_none_without_news() {
+fn an_incremental_fetch_reads_all_partitions_and_returns_none_without_news() {
     let sessions = FetchSessions::new(Limits::default());
     let id = open(&sessions, 2, 0);
     let all = vec![quiet(0), quiet(1)];
@@ -205,7 +205,7 @@ fn an_incremental_fetch_reads_all_partitions_and_answers_none_without_news() {
 }
 
 #[test]
-fn each_kind_of_news_is_answered() {
+fn each_kind_of_news_is_returned() {
     let sessions = FetchSessions::new(Limits::default());
     let id = open(&sessions, 6, 0);
     let diverging = EpochEndOffset::default().with_epoch(3).with_end_offset(4);
@@ -261,7 +261,7 @@ fn an_incremental_fetch_adds_changes_and_forgets_partitions() {
     assert_eq!(planned(&plan), [(1, 50), (2, 0), (7, 70)]);
     let mut all = responses(vec![quiet(1), quiet(2), quiet(7)]);
     assert_eq!(sessions.finish(plan, &mut all, 0), Ok(id));
-    assert_eq!(answered(&all), [7], "only the new one is unknown to the client");
+    assert_eq!(returned(&all), [7], "only the new one is unknown to the client");
     assert_eq!(sessions.stats().partitions, 3);
 }
 
@@ -331,7 +331,7 @@ fn of_many_racing_requests_with_one_epoch_exactly_one_goes_on() {
 }
 
 #[test]
-fn a_fetch_that_was_overtaken_answers_the_epoch_error_alone() {
+fn a_fetch_that_was_overtaken_returns_the_epoch_error_alone() {
     let sessions = FetchSessions::new(Limits::default());
     let id = open(&sessions, 1, 0);
     let slow = sessions.begin(&owner(), &request(id, 1, &[]), BY_NAME, 0).unwrap();
@@ -376,7 +376,7 @@ fn a_session_does_not_keep_the_requests_memory_alive() {
 }
 
 #[test]
-fn a_full_cache_answers_session_id_0() {
+fn a_full_cache_returns_session_id_0() {
     let sessions = sessions_of(1, 100);
     assert_ne!(open(&sessions, 1, 0), NO_SESSION);
     assert_eq!(open(&sessions, 50, 2 * MINUTE_MS), NO_SESSION);

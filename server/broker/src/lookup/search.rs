@@ -1,8 +1,8 @@
 //! Looks for a key in a range of partitions, on this node and others, and merges what they hold.
 //!
 //! Invariants:
-//! - A key is reported missing or deleted only after every partition has answered.
-//! - At most [`IN_FLIGHT_MAX`] lookups run at a time, and one merged answer is kept.
+//! - A key is reported missing or deleted only after every partition has responded.
+//! - At most [`IN_FLIGHT_MAX`] lookups run at a time, and one merged response is kept.
 //!
 //! Not here: the lookup in one partition (`lookup.rs`), the merge order ([`key_search`]).
 
@@ -15,7 +15,7 @@ use jangbu_wire::key_search::{self, PATIENCE, Summary};
 use kafka_protocol::ResponseError;
 use tokio::time::{Instant, timeout_at};
 
-use super::{TIME_MAX, answer_or_ask};
+use super::{TIME_MAX, respond_or_forward};
 use crate::Broker;
 use jangbu_base::protocol::proto::get::{GetRequest, GetResponse, KeyRecord};
 
@@ -31,11 +31,11 @@ pub struct Searched {
     pub high_watermark: i64,
     /// Newest first, each with its partition.
     pub records: Vec<(i32, KeyRecord)>,
-    /// How many partitions answered.
-    pub answered: usize,
+    /// How many partitions responded.
+    pub responded: usize,
     /// Partitions other than `partition` that hold a record or tombstone of the key.
     pub others: BTreeSet<i32>,
-    /// Partitions that have not answered.
+    /// Partitions that have not responded.
     pub unavailable: BTreeSet<i32>,
 }
 
@@ -50,7 +50,7 @@ impl Searched {
     }
 
     fn add(&mut self, partition: i32, found: GetResponse, limit: u32) {
-        self.answered += 1;
+        self.responded += 1;
         self.unavailable.remove(&partition);
         let before = self.records.first().map(|(holder, _)| *holder);
         if !found.records.is_empty() {
@@ -73,13 +73,13 @@ impl Searched {
 #[boxed]
 pub async fn search_one(broker: &Broker, request: GetRequest) -> Result<Searched, GetResponse> {
     let partition = request.partition;
-    let found = answer_or_ask(broker, request).await;
+    let found = respond_or_forward(broker, request).await;
     if found.error != 0 {
         return Err(found);
     }
     let records = found.records.into_iter().map(|record| (partition, record)).collect();
     let high_watermark = found.high_watermark;
-    Ok(Searched { partition, high_watermark, records, answered: 1, ..Searched::default() })
+    Ok(Searched { partition, high_watermark, records, responded: 1, ..Searched::default() })
 }
 
 /// Looks for the key of `request` in all `count` partitions of its topic.
@@ -96,15 +96,15 @@ pub async fn search_all(
     let mut searched =
         Searched { partition: request.partition, unavailable, ..Searched::default() };
     let ask = |partition| {
-        let asked = answer_or_ask(broker, GetRequest { partition, ..request.clone() });
+        let asked = respond_or_forward(broker, GetRequest { partition, ..request.clone() });
         async move { (partition, asked.await) }
     };
-    let mut answers = stream::iter(0..count).map(ask).buffer_unordered(IN_FLIGHT_MAX);
+    let mut responses = stream::iter(0..count).map(ask).buffer_unordered(IN_FLIGHT_MAX);
     let (deadline, mut refusal) = (Instant::now() + TIME_MAX + PATIENCE, None);
     loop {
         let until =
             if searched.has_value() { deadline.min(Instant::now() + PATIENCE) } else { deadline };
-        let Ok(Some((partition, found))) = timeout_at(until, answers.next()).await else { break };
+        let Ok(Some((partition, found))) = timeout_at(until, responses.next()).await else { break };
         let code = i16::try_from(found.error).unwrap_or(-1);
         match ResponseError::try_from_code(code) {
             None => {
@@ -148,7 +148,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_result_does_not_depend_on_the_order_of_the_answers() {
+    fn the_result_does_not_depend_on_the_order_of_the_responses() {
         let held = [Some((7, Some("tie"))), None, Some((7, None)), Some((3, Some("old")))];
         for order in [[0_u8, 1, 2, 3], [3, 2, 1, 0], [2, 0, 3, 1], [1, 3, 0, 2]] {
             let mut searched = Searched { partition: 1, ..Searched::default() };

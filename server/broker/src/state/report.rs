@@ -25,7 +25,7 @@ pub struct Seen {
     /// The largest share of dirty bytes.
     pub dirty_ratio: f64,
     pub dirty_bytes: u64,
-    pub settled_bytes: u64,
+    pub compacted_bytes: u64,
     pub superseded: u64,
     /// Of the record that has waited longest; `None` when none waits.
     pub oldest_dirty_ms: Option<i64>,
@@ -79,7 +79,7 @@ impl Report {
         for Dirt { cleanliness, .. } in dirt {
             seen.dirty_ratio = seen.dirty_ratio.max(ratio(cleanliness));
             seen.dirty_bytes = seen.dirty_bytes.saturating_add(cleanliness.dirty_bytes);
-            seen.settled_bytes = seen.settled_bytes.saturating_add(cleanliness.settled_bytes);
+            seen.compacted_bytes = seen.compacted_bytes.saturating_add(cleanliness.settled_bytes);
             seen.superseded = seen.superseded.saturating_add(cleanliness.marked);
             let oldest = Some(cleanliness.oldest_dirty_ms).filter(|ms| *ms >= 0);
             seen.oldest_dirty_ms = seen.oldest_dirty_ms.into_iter().chain(oldest).min();

@@ -165,9 +165,10 @@ impl Balancer {
         }
     }
 
-    /// Tells the schedule the room that the brokers report with their heartbeats.
+    /// Tells the schedule the free space that the brokers report with their heartbeats.
     fn measure(&mut self, broker: &Broker) {
-        let free_bytes = self.brokers.iter().map(|(id, ..)| (*id, broker.room_of(*id))).collect();
+        let free_bytes =
+            self.brokers.iter().map(|(id, ..)| (*id, broker.free_bytes_of(*id))).collect();
         let mut space = Space { free_bytes, ..Space::default() };
         for step in self.moving.values() {
             space.expect(added(&step.from, &step.to), step.stored_bytes);

@@ -360,7 +360,7 @@ async fn clean(broker: &Broker, dirt: &Dirt, tracking: &mut Tracking) -> Result<
             bytes_max,
         };
         let work = Work::begin(&broker.engine);
-        // What is settled is being sent to another replica or uploaded: it goes on in a later round.
+        // The compacted part is being sent to another replica or uploaded: it goes on in a later round.
         let Some(step) = dirt.partition.clean_step(rules, is_pressed(broker)).await? else {
             return Ok(());
         };

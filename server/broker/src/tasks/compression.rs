@@ -14,8 +14,8 @@ use jangbu_base::resources::cpu::{CpuTimes, FlushThreads};
 use jangbu_base::resources::effort::{Controller, Effort, Load, WINDOW};
 
 /// Space is short with less than this above the reserve, or less than this part of the disk.
-const ROOM_BYTES_MIN: u64 = 1 << 30;
-const ROOM_PART: u64 = 32;
+const FREE_BYTES_MIN: u64 = 1 << 30;
+const FREE_PART: u64 = 32;
 /// A node without writes updates its engine once in this many windows.
 const IDLE_WINDOWS: u64 = 5;
 
@@ -76,9 +76,9 @@ async fn control(broker: &Broker) {
     let (mut controller, mut before) = (Controller::new(cores), Counts::of(broker, &flushes, None));
     for window in 0..u64::MAX {
         let counts = Counts::of(broker, &flushes, Some(&before));
-        let (room, total) =
+        let (free_bytes, total) =
             (disk.free_bytes().saturating_sub(disk.reserve_bytes()), disk.total_bytes());
-        let is_space_short = total > 0 && room < ROOM_BYTES_MIN.max(total / ROOM_PART);
+        let is_space_short = total > 0 && free_bytes < FREE_BYTES_MIN.max(total / FREE_PART);
         let load = Load { is_space_short, ..counts.since(&before, cores) };
         let effort = controller.observe(load);
         jangbu_log::trace!(?effort, ?load, "chose the compression effort");

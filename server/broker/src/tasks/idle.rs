@@ -88,7 +88,7 @@ async fn save_checkpoints(broker: &Arc<Broker>, seen: &mut Seen) {
     }
     seen.appended_bytes = appended_bytes;
     let partitions = broker.replicas.all();
-    // The engine's queue may be full, and then this waits for room.
+    // The engine's queue may be full, and then this waits for capacity.
     let saving = spawn_blocking(move || {
         partitions.iter().for_each(|partition| partition.save_cheap_checkpoint());
     });

@@ -30,13 +30,13 @@ pub async fn run(Context { engine, disk, host, .. }: Context, stopping: Cancella
     let wake = Arc::clone(&damage);
     engine.on_shared_file_damage(Arc::new(move || wake.notify_one()));
     loop {
-        let (engine, room_bytes) = (engine.clone(), disk.room(Priority::Cleaner));
+        let (engine, free_bytes) = (engine.clone(), disk.room(Priority::Cleaner));
         let may_salvage = host.node_ids().len() > 1;
         let step = spawn_blocking(move || {
             if let Some(reason) = engine.repair_shared_files()?.filter(|_| may_salvage) {
                 engine.request_salvage(&reason);
             }
-            engine.copy_shared_files(room_bytes)
+            engine.copy_shared_files(free_bytes)
         });
         let pause = match step.await {
             Ok(Ok(())) => PAUSE,

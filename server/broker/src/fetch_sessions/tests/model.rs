@@ -20,7 +20,7 @@ use super::{
 /// A topic's number and a partition.
 type Key = (u8, i32);
 
-/// An error that is answered without offsets.
+/// An error that is returned without offsets.
 const HIDING: i16 = 6;
 
 #[derive(Debug, Clone)]
@@ -176,7 +176,7 @@ impl World {
         super::open(&self.sessions, 1, self.now_ms);
     }
 
-    /// Fetches until there is an answer; a refused session leads to a full fetch.
+    /// Fetches until there is a response; a refused session leads to a full fetch.
     fn fetch(&mut self) {
         self.now_ms += 1;
         let plan = self.sessions.begin(&owner(), &self.client.request(), self.version, self.now_ms);

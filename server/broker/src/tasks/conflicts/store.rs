@@ -93,7 +93,7 @@ impl Store {
         disk: &Disk,
     ) -> Result<(), Failure> {
         fs::create_dir_all(&self.dir)?;
-        let (partial, room) = (self.dir.join(PARTIAL), disk.room(Priority::Cleaner));
+        let (partial, free_bytes) = (self.dir.join(PARTIAL), disk.room(Priority::Cleaner));
         let (mut file, mut checksum) = (BufWriter::new(File::create(&partial)?), 0);
         log.each_batch(first, |batch| -> Result<(), Failure> {
             if !has_records(log, batch)? {
@@ -104,7 +104,7 @@ impl Store {
             }
             conflict.end = batch.next_offset().0;
             conflict.bytes += batch.payload.len() as u64;
-            if conflict.bytes > room {
+            if conflict.bytes > free_bytes {
                 return Err("the disk is nearly full".into());
             }
             checksum = crc32c::crc32c_append(checksum, &batch.payload);

@@ -91,18 +91,18 @@ async fn keep_looking(mut changes: watch::Receiver<u64>, mut look: impl FnMut(&m
 
 /// How many moves are under way.
 #[derive(Debug, Default)]
-struct Room {
+struct Slots {
     going: usize,
     waiting: usize,
 }
 
-impl Room {
-    /// Whether there is room for one more, of those that wait for something or of the others.
+impl Slots {
+    /// Whether there is capacity for one more, of those that wait for something or of the others.
     fn take(&mut self, waits: bool) -> bool {
         let count = if waits { &mut self.waiting } else { &mut self.going };
-        let has_room = *count < MOVES_MAX;
-        *count += usize::from(has_room);
-        has_room
+        let has_capacity = *count < MOVES_MAX;
+        *count += usize::from(has_capacity);
+        has_capacity
     }
 }
 
@@ -123,7 +123,7 @@ impl Moves {
         };
         broker.catch_up.set(catch_up::bounds(broker, &moving));
         let (mut ends, now) = (HashMap::new(), Instant::now());
-        let (mut led, mut room) = (HashSet::new(), Room::default());
+        let (mut led, mut slots) = (HashSet::new(), Slots::default());
         self.take_over(broker, &moving);
         self.renew(broker, &moving);
         for placed in moving.iter().filter(|placed| placed.is_moving()) {
@@ -136,7 +136,7 @@ impl Moves {
             let lives = |id: &i32| broker.controller.image().lives(*id);
             let waits = !placed.target.iter().all(lives);
             let is_stalled = !waits && broker.stalled.of(placed.group).is_some();
-            if !is_stalled && !room.take(waits) {
+            if !is_stalled && !slots.take(waits) {
                 continue;
             }
             let before = self.seen.get(&placed.group).copied();
@@ -277,7 +277,7 @@ async fn go_on(
         let next = next.ok_or("no target replica can become leader yet")?;
         return pass_on(partition, &target, next).await.map(|()| false);
     }
-    // Also when they are the members already: only an answer says that this is committed.
+    // Also when they are the members already: only a response says that this is committed.
     in_time(partition.change_members(&target)).await?;
     // Of targets that were given up.
     in_time(partition.remove_learners()).await?;
@@ -353,10 +353,10 @@ mod tests {
     }
 
     #[test]
-    fn moves_that_wait_keep_no_room_from_others() {
-        let mut room = Room::default();
-        let taken = (0..20).filter(|_| room.take(true)).count();
-        assert_eq!((taken, room.take(false)), (MOVES_MAX, true));
+    fn moves_that_wait_keep_no_slots_from_others() {
+        let mut slots = Slots::default();
+        let taken = (0..20).filter(|_| slots.take(true)).count();
+        assert_eq!((taken, slots.take(false)), (MOVES_MAX, true));
     }
 
     #[test]

@@ -20,11 +20,11 @@ const COLLECT: Duration = Duration::from_millis(20);
 const BATCH: usize = 1000;
 /// How often all replicas are compared, and not only those with a new term.
 const COMPARE: Duration = Duration::from_secs(10);
-/// How long the metadata group may take, and how long is waited when it does not answer.
+/// How long the metadata group may take, and how long is waited when it does not respond.
 const TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY: Duration = Duration::from_millis(200);
 
-/// Reports whenever a leader begins to answer.
+/// Reports whenever a leader begins to serve requests.
 pub(super) async fn run(broker: &Arc<Broker>) {
     let mut terms = broker.replicas.terms().subscribe();
     let (mut cursor, mut compared) = (Cursor::default(), Instant::now());

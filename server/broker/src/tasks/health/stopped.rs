@@ -116,7 +116,7 @@ pub async fn verify_log(broker: &Broker, request: VerifyLog) -> Result<Response,
 fn read_all(log: &PartitionLog, is_stopping: impl Fn() -> bool) -> jangbu_engine::Result<()> {
     let state = log.state();
     let mut offset = state.log_start_offset;
-    let compacted = log.settled().map_or(offset, |settled| settled.next_offset);
+    let compacted = log.settled().map_or(offset, |part| part.next_offset);
     while offset < compacted && !is_stopping() {
         offset = log
             .settled_batches(offset, compacted, READ_BYTES)?

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use jangbu_engine::{Fault, Index, KeyIndex, PartitionLog, Result, Term};
 
-use super::verdict::{Answer, Verdict, judge};
+use super::verdict::{DonorResponse, Verdict, judge};
 use super::{Context, blocking, donor};
 use jangbu_base::protocol::proto::peer::{EntriesRead, ReadEntries};
 use jangbu_base::resources::disk::Priority;
@@ -29,7 +29,7 @@ pub(super) async fn run(
     repair_locally(cx, log).await?;
     let mut donors = donors.to_vec();
     donors.sort_by_key(|node| !cx.peers.is_direct(*node));
-    let mut attempt = Attempt { cx, log, answers: BTreeMap::new() };
+    let mut attempt = Attempt { cx, log, responses: BTreeMap::new() };
     for node in &donors {
         attempt.fetch_all(*node).await?;
     }
@@ -41,8 +41,9 @@ pub(super) async fn run(
     }
     let own = cx.peers.identity().node;
     let verdict = |(term, entries): (Term, Range<u64>)| {
-        let answer = |node| attempt.answers.get(&(node, term)).unwrap_or(&Answer::Silent);
-        judge(own, term, entries, &donors.iter().map(|node| (*node, answer(*node))).collect())
+        let response_of =
+            |node| attempt.responses.get(&(node, term)).unwrap_or(&DonorResponse::Silent);
+        judge(own, term, entries, &donors.iter().map(|node| (*node, response_of(*node))).collect())
     };
     let was_asked = |Fault { entries, .. }: &Fault| {
         asked.iter().any(|was| was.entries.start <= entries.start && entries.end <= was.entries.end)
@@ -72,7 +73,7 @@ fn by_term(log: &PartitionLog, fault: &Fault) -> Vec<(Term, Range<u64>)> {
 struct Attempt<'a> {
     cx: &'a Context,
     log: &'a PartitionLog,
-    answers: BTreeMap<(i32, Term), Answer>,
+    responses: BTreeMap<(i32, Term), DonorResponse>,
 }
 
 impl Attempt<'_> {
@@ -81,19 +82,19 @@ impl Attempt<'_> {
         let runs: Vec<_> = faults.iter().flat_map(|fault| by_term(self.log, fault)).collect();
         let mut failure = None;
         for (term, entries) in runs {
-            let answer = match &failure {
-                Some(failure) => Answer::clone(failure),
+            let response = match &failure {
+                Some(failure) => DonorResponse::clone(failure),
                 None => self.fetch(node, term, entries).await?,
             };
-            if !matches!(answer, Answer::Read(_)) {
-                failure = Some(answer.clone());
+            if !matches!(response, DonorResponse::Read(_)) {
+                failure = Some(response.clone());
             }
-            self.answers.insert((node, term), answer);
+            self.responses.insert((node, term), response);
         }
         Ok(())
     }
 
-    async fn fetch(&self, node: i32, term: Term, entries: Range<u64>) -> Result<Answer> {
+    async fn fetch(&self, node: i32, term: Term, entries: Range<u64>) -> Result<DonorResponse> {
         let (peers, Range { mut start, end }) = (&self.cx.peers, entries);
         // The replica may gain entries between two responses, so only the first says what it has not sent.
         let mut first = None;
@@ -103,15 +104,15 @@ impl Attempt<'_> {
             let mut read =
                 match peers.route(node, Lane::Control, request, Vec::new(), TIMEOUT).await {
                     Ok(Response::EntriesRead(read)) if read.next > start => read,
-                    _ => return Ok(Answer::Silent),
+                    _ => return Ok(DonorResponse::Silent),
                 };
             if !read.entries.is_empty() && !self.restore(term, &mut read).await? {
-                return Ok(Answer::NoSpace);
+                return Ok(DonorResponse::NoSpace);
             }
             start = read.next;
             first.get_or_insert(read);
         }
-        Ok(first.map_or(Answer::Silent, Answer::Read))
+        Ok(first.map_or(DonorResponse::Silent, DonorResponse::Read))
     }
 
     /// Takes the entries of a response and writes them. False if there is no space.

@@ -42,9 +42,9 @@ pub(super) async fn run(cx: &Context, log: &PartitionLog, donors: &[i32]) -> Res
         }
     }
     // A donor without gaps first: a log that has no key index is best replaced from one replica.
-    let settled = log.settled().map_or(0, |settled| settled.next_offset.0);
+    let compacted = log.settled().map_or(0, |compacted| compacted.next_offset.0);
     let start = log.state().log_start_offset.0;
-    let is_whole = |part: &OffsetRange| part.start <= start && settled <= part.end;
+    let is_whole = |part: &OffsetRange| part.start <= start && compacted <= part.end;
     offers.sort_by_key(|(_, offer)| !offer.available.iter().any(is_whole));
     let mut is_offered = false;
     for (node, offer) in offers {

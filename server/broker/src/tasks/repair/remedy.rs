@@ -73,7 +73,7 @@ impl Plan {
         let is_applied = Some(last) <= self.applied;
         let is_obsolete = is_metadata
             || fault.offsets.end <= log.state().log_start_offset
-            || log.settled().is_some_and(|settled| settled.upto.index >= last);
+            || log.settled().is_some_and(|compacted| compacted.upto.index >= last);
         if is_applied && is_obsolete {
             self.purge = self.is_overdue.then_some(last);
             return;

@@ -1,4 +1,4 @@
-//! What the other replicas' answers say about entries that none of them has supplied.
+//! What the other replicas' responses say about entries that none of them has supplied.
 //!
 //! Invariant: an entry is declared uncommitted only on the word of voters that have forgotten nothing. A faulty copy, a purged
 //! one and silence never count as absent (Alagappan et al., "Protocol-Aware Recovery for Consensus-Based Storage").
@@ -12,7 +12,7 @@ use jangbu_base::protocol::proto::peer::EntriesRead;
 use jangbu_replication::repair::FaultState;
 
 #[derive(Debug, Clone)]
-pub(super) enum Answer {
+pub(super) enum DonorResponse {
     Silent,
     /// It has a copy, which does not fit on the local disk.
     NoSpace,
@@ -40,19 +40,19 @@ impl Verdict {
     }
 }
 
-/// Judges `entries` of `term` on the node `own`, by the answer of each other node with a replica.
+/// Judges `entries` of `term` on the node `own`, by the response of each other node with a replica.
 pub(super) fn judge(
     own: i32,
     term: Term,
     entries: Range<u64>,
-    answers: &BTreeMap<i32, &Answer>,
+    responses: &BTreeMap<i32, &DonorResponse>,
 ) -> Verdict {
     let (mut reads, mut missing) = (BTreeMap::new(), Vec::new());
-    for (node, answer) in answers {
-        match answer {
-            Answer::Read(read) => drop(reads.insert(*node, read)),
-            Answer::Silent => missing.push(*node),
-            Answer::NoSpace => return Verdict::NoSpace,
+    for (node, response) in responses {
+        match response {
+            DonorResponse::Read(read) => drop(reads.insert(*node, read)),
+            DonorResponse::Silent => missing.push(*node),
+            DonorResponse::NoSpace => return Verdict::NoSpace,
         }
     }
     let uncommitted = uncommitted_from(own, term, entries.start, &reads);
@@ -100,8 +100,8 @@ mod tests {
         EntriesRead { term_end, voters: vec![1, 2, 3], ..EntriesRead::default() }
     }
 
-    fn judged(second: EntriesRead, third: &Answer) -> Verdict {
-        judge(1, Term(2), 10..14, &[(2, &Answer::Read(second)), (3, third)].into())
+    fn judged(second: EntriesRead, third: &DonorResponse) -> Verdict {
+        judge(1, Term(2), 10..14, &[(2, &DonorResponse::Read(second)), (3, third)].into())
     }
 
     fn uncommitted(index: u64) -> Verdict {
@@ -110,25 +110,25 @@ mod tests {
 
     #[test]
     fn entries_that_no_other_voter_has_are_uncommitted() {
-        assert_eq!(judged(voter(0), &Answer::Read(voter(10))), uncommitted(10));
-        assert_eq!(judged(voter(12), &Answer::Read(voter(10))), uncommitted(12));
+        assert_eq!(judged(voter(0), &DonorResponse::Read(voter(10))), uncommitted(10));
+        assert_eq!(judged(voter(12), &DonorResponse::Read(voter(10))), uncommitted(12));
     }
 
     #[test]
     fn one_voter_that_has_committed_a_later_term_without_them_is_enough() {
         let at = |term| Some(proto::LogId { term, index: 9 });
         let committed = |term, end| EntriesRead { committed: at(term), ..voter(end) };
-        assert_eq!(judged(committed(3, 9), &Answer::Silent), uncommitted(10));
-        assert_eq!(judged(committed(2, 10), &Answer::Silent), Verdict::Silent(vec![3]));
+        assert_eq!(judged(committed(3, 9), &DonorResponse::Silent), uncommitted(10));
+        assert_eq!(judged(committed(2, 10), &DonorResponse::Silent), Verdict::Silent(vec![3]));
     }
 
     #[test]
     fn faulty_silent_purged_and_forgetful_replicas_are_not_absent() {
         let purged = EntriesRead { first: 14, log_start: 7, ..voter(0) };
-        assert_eq!(judged(voter(0), &Answer::Read(voter(14))), Verdict::Lost);
-        assert_eq!(judged(voter(0), &Answer::Silent), Verdict::Silent(vec![3]));
-        assert_eq!(judged(voter(0), &Answer::Read(purged)), Verdict::Purged(Offset(7)));
-        assert_eq!(judged(voter(0), &Answer::Read(EntriesRead::default())), Verdict::Lost);
+        assert_eq!(judged(voter(0), &DonorResponse::Read(voter(14))), Verdict::Lost);
+        assert_eq!(judged(voter(0), &DonorResponse::Silent), Verdict::Silent(vec![3]));
+        assert_eq!(judged(voter(0), &DonorResponse::Read(purged)), Verdict::Purged(Offset(7)));
+        assert_eq!(judged(voter(0), &DonorResponse::Read(EntriesRead::default())), Verdict::Lost);
     }
 
     #[test]

@@ -217,7 +217,7 @@ impl<'a> Pass<'a> {
     async fn compacted(&mut self, replica: &Replica) {
         let group = replica.log.id().0;
         let Some(mut offset) = Position::in_compacted(self.resumed, group) else { return };
-        let end = replica.log.settled().map_or(0, |settled| settled.next_offset.0);
+        let end = replica.log.settled().map_or(0, |compacted| compacted.next_offset.0);
         while offset < end {
             let log = replica.log.clone();
             let (bytes, next, took) =
