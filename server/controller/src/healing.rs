@@ -43,7 +43,7 @@ pub struct Plan {
     /// Partitions with too few live replicas to change anything.
     pub without_majority: usize,
     /// Partitions for whose lost replicas no broker is free.
-    pub without_room: usize,
+    pub without_target: usize,
 }
 
 /// Plans repairs, round after round.
@@ -92,8 +92,8 @@ impl Planner {
             }
         }
         let later = self.backlog.len() - round.begin.len();
-        let Backlog { without_majority, without_room, .. } = self.backlog;
-        Plan { begin: round.begin, later, without_majority, without_room }
+        let Backlog { without_majority, without_target, .. } = self.backlog;
+        Plan { begin: round.begin, later, without_majority, without_target }
     }
 }
 

@@ -45,7 +45,7 @@ pub struct Broker {
     pub peer: String,
     /// Stands for its data directory; zeros when unknown.
     pub directory: [u8; 16],
-    /// It does not answer the leader of group 0.
+    /// It does not respond to the leader of group 0.
     pub dead: bool,
     /// It gets no new replicas and hands over what it leads, as its config `jangbu.draining` says.
     pub draining: bool,

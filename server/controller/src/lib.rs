@@ -1,6 +1,6 @@
 //! The cluster's metadata: topics, configs, ids, brokers, users and ACLs, kept in Raft group 0.
 //!
-//! Every broker holds the whole image and answers from it; changes are commands of the group.
+//! Every broker holds the whole image and responds from it; changes are commands of the group.
 //!
 //! Not here: running the partitions that the image names (`replicas.rs`), Kafka's rules for names and
 //! configs (the handlers and `config/kafka.rs`).
@@ -280,7 +280,7 @@ impl Controller {
         self.submit(command).await.map(|outcome| outcome.broker)
     }
 
-    /// Records whether a broker answers.
+    /// Records whether a broker responds.
     ///
     /// # Errors
     /// [`Error::UnknownBroker`], [`Error::Consensus`].

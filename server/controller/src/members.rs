@@ -41,7 +41,7 @@ struct Seen<'a> {
     removed: &'a BTreeSet<i32>,
     /// Those that are not waited for any more.
     lost: &'a BTreeSet<i32>,
-    /// Those that answer.
+    /// Those that respond.
     alive: BTreeSet<i32>,
     /// Those that have nearly all of the group's log.
     level: BTreeSet<i32>,

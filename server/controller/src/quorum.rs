@@ -14,7 +14,7 @@ use jangbu_base::protocol::proto::peer::{Quorum, QuorumState};
 use jangbu_replication::consensus::ReplicaId;
 use jangbu_replication::peer::{Request, Response};
 
-/// How long it may take to find the leader and to be answered.
+/// How long it may take to find the leader and to get a response.
 const PATIENCE: Duration = Duration::from_secs(5);
 /// How long a voter may take to name the leader.
 const FIND_TIMEOUT: Duration = Duration::from_millis(1500);
@@ -22,7 +22,7 @@ const FIND_TIMEOUT: Duration = Duration::from_millis(1500);
 const PAUSE: Duration = Duration::from_millis(50);
 
 impl Controller {
-    /// How far the members are, from whoever leads; `None` when no leader answers in time.
+    /// How far the members are, from whoever leads; `None` when no leader responds in time.
     #[boxed]
     pub async fn quorum(&self) -> Option<QuorumState> {
         let deadline = Instant::now() + PATIENCE;
@@ -77,7 +77,7 @@ impl Controller {
 
     /// How far the members are, if this broker leads.
     pub fn quorum_here(&self) -> QuorumState {
-        let (replication, answered) = (self.group.replication(), self.group.answered());
+        let (replication, response_ages) = (self.group.replication(), self.group.response_ages());
         let (members, leadership) = (self.group.members(), self.group.leadership());
         if !leadership.local {
             return QuorumState {
@@ -91,12 +91,11 @@ impl Controller {
             let is_leader = leadership.leader == Some(replica);
             let last =
                 if is_leader { own_end } else { replication.get(&replica).copied().flatten() };
-            let answered = match is_leader {
+            let age = match is_leader {
                 true => Some(Duration::ZERO),
-                false => answered.get(&replica).copied(),
+                false => response_ages.get(&replica).copied(),
             };
-            let answered_ms =
-                answered.map(|ago| u64::try_from(ago.as_millis()).unwrap_or(u64::MAX));
+            let answered_ms = age.map(|ago| u64::try_from(ago.as_millis()).unwrap_or(u64::MAX));
             Member { broker: replica.broker(), voter, end: end(last), answered_ms }
         };
         let voters = members.voters.iter().map(|replica| member(*replica, true));

@@ -160,10 +160,11 @@ impl Controller {
             return Ok(());
         }
         // The new replica starts only after the change, so the others must commit it; else the group would be stuck.
-        let (answered, states) = (self.group.answered(), self.peers.states().borrow().clone());
+        let (response_ages, states) =
+            (self.group.response_ages(), self.peers.states().borrow().clone());
         let is_up = |id: &&ReplicaId| {
             **id == self.replica()
-                || (answered.get(*id).is_some_and(|ago| *ago < RECENT)
+                || (response_ages.get(*id).is_some_and(|ago| *ago < RECENT)
                     && states.get(&id.broker()).is_some_and(|state| state.alive))
         };
         if 2 * voters.iter().filter(|id| !is_old(id)).filter(is_up).count() <= voters.len() {

@@ -63,11 +63,11 @@ impl SessionTable {
         {
             self.merge(Session { closed: true, ..oldest });
         }
-        self.make_room_for_groups(groups_bytes(&session));
+        self.evict_for_groups(groups_bytes(&session));
         self.0.insert(session.digest.clone(), session);
     }
 
-    fn make_room_for_groups(&mut self, bytes: usize) {
+    fn evict_for_groups(&mut self, bytes: usize) {
         while bytes > 0
             && self.0.values().map(groups_bytes).sum::<usize>() + bytes > GROUPS_BYTES_MAX
             && let Some(oldest) =

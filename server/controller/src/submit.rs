@@ -22,14 +22,14 @@ use jangbu_replication::peer::{self, ForwardError, Request, Response};
 
 /// How long a command may take, elections included.
 const PATIENCE: Duration = Duration::from_secs(10);
-/// How long the leader may take to answer.
-const ANSWER_MAX: Duration = Duration::from_secs(5);
+/// How long the leader may take to respond.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a node without a direct link to the controller waits for entries, from a successor or by a detour.
 const CUT_OFF_WAIT: Duration = Duration::from_secs(3);
 /// Between attempts, doubling from the first to the second.
 const PAUSE: std::ops::Range<Duration> = Duration::from_millis(10)..Duration::from_millis(200);
 
-/// Why an attempt gave no answer.
+/// Why an attempt gave no response.
 enum Missed {
     /// Nothing was carried out.
     NotDone,
@@ -97,7 +97,7 @@ impl Controller {
         if self.group.has_abdicated() { Duration::ZERO } else { 4 * self.group.sync_latency() }
     }
 
-    /// Tries until there is an answer. An empty command only waits for what was done before.
+    /// Tries until there is a response. An empty command only waits for what was done before.
     async fn carry_out(
         &self,
         command: &Bytes,
@@ -136,15 +136,15 @@ impl Controller {
         let leader = self.find_leader(is_first).await.ok_or(Missed::NotDone)?;
         let timeout = deadline
             .saturating_duration_since(Instant::now())
-            .min(ANSWER_MAX + self.disk_allowance());
+            .min(RESPONSE_TIMEOUT + self.disk_allowance());
         let request = Request::Forward(Forward { command: command.clone() });
         match self.peers.forward(leader, request, timeout).await {
-            Ok(Response::Forwarded(answer)) if answer.not_leader => Err(Missed::NotDone),
-            Ok(Response::Forwarded(answer)) => {
-                match self.catch_up_with(leader, &answer, deadline).await {
+            Ok(Response::Forwarded(response)) if response.not_leader => Err(Missed::NotDone),
+            Ok(Response::Forwarded(response)) => {
+                match self.catch_up_with(leader, &response, deadline).await {
                     Err(missed) if command.is_empty() => Err(missed),
                     // A command has taken effect even if this node lags.
-                    _ => Ok(answer.outcome),
+                    _ => Ok(response.outcome),
                 }
             }
             Ok(_) => Err(Missed::Unknown),
@@ -160,10 +160,10 @@ impl Controller {
     async fn catch_up_with(
         &self,
         leader: i32,
-        answer: &Forwarded,
+        response: &Forwarded,
         deadline: Instant,
     ) -> Result<(), Missed> {
-        let applied = self.group.wait_for_applied(Index(answer.index));
+        let applied = self.group.wait_for_applied(Index(response.index));
         let mut states = self.peers.states();
         let cut_off = async {
             let _ = states.wait_for(|all| all.get(&leader).is_none_or(|state| !state.alive)).await;
@@ -207,9 +207,9 @@ impl Controller {
         if !forward.command.is_empty() {
             proto::Command::decode(forward.command.clone()).map_err(|e| e.to_string())?;
         }
-        let timeout = ANSWER_MAX + self.disk_allowance();
-        let answer = tokio::time::timeout(timeout, self.carry_out_here(forward.command)).await;
-        match answer {
+        let timeout = RESPONSE_TIMEOUT + self.disk_allowance();
+        let response = tokio::time::timeout(timeout, self.carry_out_here(forward.command)).await;
+        match response {
             Ok(Ok(outcome)) => {
                 // At least the command's own.
                 let index = self.group.applied_index().map_or(0, |index| index.0);
@@ -223,7 +223,7 @@ impl Controller {
     }
 }
 
-/// What a command's answer means.
+/// What a command's response means.
 fn judge(outcome: proto::Outcome) -> Result<proto::Outcome, Error> {
     match outcome.error() {
         outcome::Error::None => Ok(outcome),

@@ -27,12 +27,12 @@ pub fn plan(
     let usable: BTreeSet<i32> = usable.map(|broker| broker.id).collect();
     let in_progress =
         |p: &&TopicPartition| p.is_moving() && p.target.iter().all(|id| data.lives(*id));
-    let room = at_a_time.saturating_sub(topic.partitions.iter().filter(in_progress).count());
+    let capacity = at_a_time.saturating_sub(topic.partitions.iter().filter(in_progress).count());
     let short = topic.partitions.iter().filter_map(|partition| {
         let factor = reachable_factor(data, partition, wanted, &usable)?;
         Some((partition, factor))
     });
-    let short: Vec<_> = short.take(room).collect();
+    let short: Vec<_> = short.take(capacity).collect();
     if short.is_empty() {
         return Vec::new();
     }

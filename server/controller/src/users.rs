@@ -92,7 +92,7 @@ pub(super) fn bootstrap(data: &mut Data, command: proto::User) -> Result<(), out
     Ok(())
 }
 
-/// Exempt from [`USERS_MAX`], since nobody could delete a user to make room.
+/// Exempt from [`USERS_MAX`], since nobody could delete a user to free a slot.
 pub(super) fn restore(data: &mut Data, command: proto::User) -> Result<(), outcome::Error> {
     let user = user_from_proto(command).filter(|_| data.metadata_version >= version::RESTORE_USER);
     let (name, user) = user.ok_or(outcome::Error::Stale)?;

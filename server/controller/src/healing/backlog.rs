@@ -35,13 +35,13 @@ pub(super) struct Backlog {
     kept_until: Option<Instant>,
     waiting: BTreeMap<i32, BTreeSet<Urgency>>,
     pub(super) without_majority: usize,
-    pub(super) without_room: usize,
+    pub(super) without_target: usize,
 }
 
 enum Need {
     Nothing,
     Majority,
-    Room,
+    Target,
     Repair(Urgency),
 }
 
@@ -52,7 +52,7 @@ fn need(data: &Data, brokers: &Brokers, placed: &TopicPartition) -> Need {
     }
     match spare_replicas(data, placed) {
         None => Need::Majority,
-        Some(_) if brokers.usable.iter().all(|id| heading.contains(id)) => Need::Room,
+        Some(_) if brokers.usable.iter().all(|id| heading.contains(id)) => Need::Target,
         Some(spare) => Need::Repair((spare, placed.brokers.len(), placed.group)),
     }
 }
@@ -73,7 +73,7 @@ impl Backlog {
             match need(data, &self.brokers, placed) {
                 Need::Nothing => {}
                 Need::Majority => self.without_majority += 1,
-                Need::Room => self.without_room += 1,
+                Need::Target => self.without_target += 1,
                 Need::Repair(urgency) => {
                     self.waiting.entry(sender(data, placed)).or_default().insert(urgency);
                 }

@@ -78,12 +78,12 @@ fn without_a_broker_that_is_free_nothing_is_begun() {
     let mut data = cluster(4, &[3], &[vec![1, 2, 3]]);
     data.brokers.get_mut(&4).unwrap().draining = true;
     let stuck = plan(&data, &lost(&[3]), &NOBODY, 8);
-    assert_eq!((stuck.begin.len(), stuck.without_room), (0, 1));
+    assert_eq!((stuck.begin.len(), stuck.without_target), (0, 1));
     data.set_broker_configs(Some(4), [("cordoned.log.dirs".into(), "*".into())].into());
     assert!(!data.brokers[&4].draining && plan(&data, &lost(&[3]), &NOBODY, 8).begin.is_empty());
     data.set_broker_configs(Some(4), [].into());
     let stuck = plan(&data, &lost(&[3]), &lost(&[4]), 8);
-    assert_eq!((stuck.begin.len(), stuck.without_room), (0, 1), "4 is short of disk");
+    assert_eq!((stuck.begin.len(), stuck.without_target), (0, 1), "4 is short of disk");
     assert_eq!(targets(&plan(&data, &lost(&[3]), &NOBODY, 8)), [(1, vec![1, 2, 4])]);
 }
 
@@ -140,7 +140,7 @@ fn a_move_to_a_broker_that_is_lost_goes_elsewhere() {
 }
 
 #[test]
-fn repairs_spread_each_topic_and_go_where_the_disk_has_room() {
+fn repairs_spread_each_topic_and_go_where_the_disk_has_space() {
     let data = cluster(5, &[3], &[vec![1, 2, 3], vec![1, 2, 3], vec![1, 2, 4], vec![1, 2, 4]]);
     let planned = |sizes: &Sizes| {
         targets(&Planner::new(8).plan(&data, &lost(&[3]), &NOBODY, sizes, Instant::now()))

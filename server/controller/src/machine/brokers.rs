@@ -47,7 +47,7 @@ fn id_of(data: &Data, directory: &[u8; 16]) -> Result<i32, Error> {
     }
 }
 
-/// Notes whether a broker answers.
+/// Notes whether a broker responds.
 pub(super) fn set_liveness(data: &mut Data, command: &proto::SetLiveness) -> Result<(), Error> {
     let broker = data.brokers.get_mut(&command.broker).ok_or(Error::UnknownBroker)?;
     broker.dead = command.dead.unwrap_or(broker.dead);

@@ -87,7 +87,7 @@ fn configs_change_only_from_what_the_caller_saw() {
     assert_eq!(error_of(&apply(&mut data, set(&was, &is))), outcome::Error::None);
     assert_eq!(error_of(&apply(&mut data, set(&was, &[]))), outcome::Error::Stale);
     let again = error_of(&apply(&mut data, set(&was, &is)));
-    assert_eq!(again, outcome::Error::None, "the answer was lost, and it is asked again");
+    assert_eq!(again, outcome::Error::None, "the response was lost, and it is asked again");
     let topic = data.topic("a").unwrap();
     assert_eq!((&topic.configs, topic.settings.retention_bytes), (&map(&is), 9));
     let set = set_on(None, &was, &is);
@@ -177,7 +177,7 @@ fn a_guarded_reassignment_does_not_replace_one_that_changes_the_factor() {
 }
 
 #[test]
-fn a_topic_whose_creation_was_answered_and_not_heard_is_created_once() {
+fn a_topic_whose_creation_response_was_lost_is_created_once() {
     let mut data = Data::default();
     let command = create("a", 1);
     apply(&mut data, command.clone());
