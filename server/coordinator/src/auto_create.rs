@@ -47,7 +47,7 @@ pub async fn auto_create_missing(
 /// client may create it.
 ///
 /// # Errors
-/// Of the name or the quota, or as the controller answers.
+/// Of the name or the quota, or as the controller reports it.
 #[boxed]
 pub async fn auto_create(
     broker: &Broker,

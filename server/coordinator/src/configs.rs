@@ -103,8 +103,8 @@ async fn change_topic(
     Ok(changed)
 }
 
-/// Tells the partitions that run here before the change is answered, so that a record sent behind the
-/// answer is treated by it. What is read from the topic's settings with each request needs no telling.
+/// Tells the partitions that run here before the change is acknowledged, so that a record sent behind the
+/// response is treated by it. What is read from the topic's settings with each request needs no telling.
 fn acts_at_once(broker: &Broker, id: Uuid) {
     let Some(topic) = broker.topic_by_id(id) else { return };
     for partition in &topic.partitions {

@@ -80,7 +80,7 @@ impl<T: Item> Outbox<T> {
         {
             let mut queues = self.queues.lock();
             let queue = queues.entry(route).or_insert(Queue { items: VecDeque::new(), senders: 0 });
-            // A queue that is not empty has a task that will take it, or no room for another task.
+            // A queue that is not empty has a task that will take it, or no capacity for another task.
             if queue.items.is_empty() && queue.senders < IN_FLIGHT_MAX {
                 queue.senders += 1;
                 platform::spawn(Arc::clone(self).flush(route));

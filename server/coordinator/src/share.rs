@@ -2,7 +2,7 @@
 //!
 //! A share partition (`partition.rs`) is one group's view of one partition, for one leader epoch. Fetches acquire records
 //! (`acquire.rs`) from its window (`window.rs`). Its task stores the window at the group's coordinator (`persist.rs`,
-//! `store.rs`), ends locks and closes it when it is unused (`upkeep.rs`). Idle ones also make room for others (`dormant.rs`).
+//! `store.rs`), ends locks and closes it when it is unused (`upkeep.rs`). Idle ones are also evicted for others (`dormant.rs`).
 //! A record that fails becomes a dead letter (`dead_letters.rs`) or is parked, until a redrive (`requeue.rs`).
 //! A member holds nothing beside a last delivery (`isolation.rs`).
 //!
@@ -152,7 +152,7 @@ impl Deliveries {
         Ok(share)
     }
 
-    /// Whether a share partition was closed to make room, and still has no records. A fetch need not open it then.
+    /// Whether a share partition was evicted, and still has no records. A fetch need not open it then.
     pub fn is_dormant(&self, group: &str, topic: Uuid, partition: i32) -> bool {
         let name = (topic, partition, group.to_owned());
         let is_open = self.open.read().contains_key(&name);

@@ -24,7 +24,7 @@ pub struct Commit {
 }
 
 impl Machine {
-    /// Takes offsets to be committed; they are answered to `token` when they are stored.
+    /// Takes offsets to be committed; `token` gets the response when they are stored.
     ///
     /// # Errors
     /// As [`Group::may_commit`]; `ILLEGAL_GENERATION` for a generation of a group that does not exist.
@@ -87,7 +87,7 @@ impl Machine {
         fx.write(offsets.into_iter().map(record).collect(), then);
     }
 
-    /// Answers a commit whose write has succeeded or failed.
+    /// Responds to a commit whose write has succeeded or failed.
     pub(super) fn finish_commit(
         &mut self,
         id: &str,
@@ -126,7 +126,7 @@ impl Machine {
             _ if self.is_full() => return Err(ResponseError::CoordinatorNotAvailable),
             _ => {}
         }
-        if !table.has_room_for(id, transaction.producer_id, &commit.offsets) {
+        if !table.has_capacity_for(id, transaction.producer_id, &commit.offsets) {
             return Err(ResponseError::CoordinatorNotAvailable);
         }
         self.write_offsets(id, commit.offsets, Some(transaction), token, fx);

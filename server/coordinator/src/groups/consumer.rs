@@ -2,7 +2,7 @@
 //! share by itself.
 //!
 //! ```text
-//!  heartbeat ─ what the member says now ─ epoch ─ target assignment ─ reconcile ─ answer, once what changed is stored
+//!  heartbeat ─ what the member says now ─ epoch ─ target assignment ─ reconcile ─ response, once what changed is stored
 //!              (subscription, regex)      │       (uniform, range)    one member towards its target
 //!                                         └ grows with whatever changes who should have what
 //! ```
@@ -112,7 +112,7 @@ impl Default for ConsumerLimits {
     }
 }
 
-/// What a member is answered to its heartbeat.
+/// The response to a member's heartbeat.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Heard {
     pub member_id: String,

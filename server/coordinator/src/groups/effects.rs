@@ -1,6 +1,6 @@
-//! What the group state machine wants done: answers to give, records to store.
+//! What the group state machine wants done: responses to send, records to store.
 //!
-//! Invariant: a request's token is answered once.
+//! Invariant: a request's token gets one response.
 
 use std::collections::HashMap;
 
@@ -24,7 +24,7 @@ pub struct JoinedMember {
     pub metadata: Bytes,
 }
 
-/// The answer to a join.
+/// The response to a join.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Joined {
     pub code: Option<ResponseError>,
@@ -52,7 +52,7 @@ impl Joined {
     }
 }
 
-/// The answer to a sync.
+/// The response to a sync.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Synced {
     pub code: Option<ResponseError>,
@@ -67,7 +67,7 @@ impl Synced {
     }
 }
 
-/// The answer to a request that has waited.
+/// The response to a request that has waited.
 #[derive(Debug)]
 pub enum Reply {
     Joined(Joined),
@@ -98,19 +98,19 @@ pub enum Then {
     Assign { group: String, generation: i32, assignments: HashMap<String, Bytes> },
     /// A static member has replaced another one; taken back when it cannot be stored.
     Replaced { group: String, replaced: Box<Replaced> },
-    /// A request is answered.
-    Answer(Token),
-    /// A request is answered, if one asked for it; the group is there again when it could not be deleted.
+    /// A request gets a response.
+    Respond(Token),
+    /// A request gets a response, if one asked for it; the group is there again when it could not be deleted.
     Deleted { group: String, token: Option<Token> },
-    /// A commit to this group is answered. With a transaction, its offsets are pending until the marker.
+    /// A commit to this group gets a response. With a transaction, its offsets are pending until the marker.
     Committed { group: String, token: Token, transaction: Option<Transactional> },
-    /// Somebody is answered by a consumer group, unless something before it was not stored.
+    /// Somebody gets a response from a consumer group, unless something before it was not stored.
     Told { group: String, failures: u64, token: Token, reply: Box<Reply> },
     /// A consumer group knows that it is stored.
     Kept { group: String },
     /// The consumer group of this name becomes this classic one.
     Turned { classic: Box<Group> },
-    /// A share group learns whether these keys are stored, and a request may be answered.
+    /// A share group learns whether these keys are stored, and a request may get a response.
     Share { group: String, keys: Vec<share::Key>, reply: Option<Box<(Token, Reply)>> },
     /// Nothing.
     Nothing,

@@ -7,12 +7,12 @@
 //!     └── nobody is left ─┘     └── somebody comes, goes, changes ── Stable
 //! ```
 //!
-//! Pure: the time is an argument, and what is to be answered or stored goes to [`Effects`].
+//! Pure: the time is an argument, and responses and records to store go to [`Effects`].
 //!
 //! Invariants:
 //! - A member that is known under an instance name is the only one under that name.
 //! - The generation only grows.
-//! - Whoever waits for an answer gets exactly one.
+//! - Whoever waits for a response gets exactly one.
 //!
 //! Not here: joining (`join.rs`), rebalances (`rebalance.rs`), the rest of a member's life (`sync.rs`).
 

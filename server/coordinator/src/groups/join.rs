@@ -59,9 +59,9 @@ impl Join {
 }
 
 impl Group {
-    /// Takes a join request; it is answered through `fx`, at once or when the rebalance is over.
+    /// Takes a join request; it gets a response through `fx`, at once or when the rebalance is over.
     pub fn join(&mut self, ask: Join, token: Token, now: Now, limits: &Limits, fx: &mut Effects) {
-        if !self.has_room_for(&ask.member_id, limits.members_max) {
+        if !self.has_capacity_for(&ask.member_id, limits.members_max) {
             self.remove(&ask.member_id, ResponseError::UnknownMemberId, fx);
             self.pending.remove(&ask.member_id);
             fx.joined(token, Joined::refused("", ResponseError::GroupMaxSizeReached));
@@ -84,7 +84,7 @@ impl Group {
         ask.instance.as_ref().is_some_and(|name| self.statics.contains_key(name))
     }
 
-    fn has_room_for(&self, member: &str, members_max: usize) -> bool {
+    fn has_capacity_for(&self, member: &str, members_max: usize) -> bool {
         match self.state {
             State::Empty => true,
             State::PreparingRebalance => {
@@ -167,7 +167,7 @@ impl Group {
         member.protocols.clone_from(&ask.protocols);
         member.session_timeout_ms = ask.session_timeout_ms;
         member.rebalance_timeout_ms = ask.rebalance_timeout_ms;
-        // The earlier request of the same member has nobody left who reads the answer.
+        // The earlier request of the same member has nobody left who reads the response.
         if let Some(earlier) = member.joining.replace(token) {
             fx.joined(earlier, Joined::refused(id, ResponseError::RebalanceInProgress));
         }
@@ -233,7 +233,7 @@ impl Group {
     ) {
         let Replaced { token, before, new_id, leader_before, skips_assignment } = replaced;
         let waits = self.members.get(&new_id).is_some_and(|m| m.joining == Some(token));
-        // A rebalance that has begun meanwhile has answered, or will.
+        // A rebalance that has begun meanwhile has responded, or will.
         if !waits || self.state != State::Stable {
             return;
         }

@@ -10,18 +10,18 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 /// Metadata up to this size may use the reserve.
 const SMALL_BYTES: usize = 4 << 10;
 
-/// The room for it.
+/// The memory for it.
 #[derive(Debug)]
 pub struct Kept {
-    room: Arc<Semaphore>,
+    budget: Arc<Semaphore>,
     /// Left free by large members, so that one large group does not keep all others from forming.
     reserve: usize,
 }
 
-/// Some of it, which gives its room back when nobody has it any more.
+/// Some of it, which gives its memory back when nobody has it any more.
 struct Held {
     bytes: Box<[u8]>,
-    _room: OwnedSemaphorePermit,
+    _permit: OwnedSemaphorePermit,
 }
 
 impl AsRef<[u8]> for Held {
@@ -32,30 +32,30 @@ impl AsRef<[u8]> for Held {
 
 impl Kept {
     pub(super) fn new(bytes_max: usize) -> Self {
-        let room = Arc::new(Semaphore::new(bytes_max.min(Semaphore::MAX_PERMITS)));
-        Self { room, reserve: bytes_max / 32 }
+        let budget = Arc::new(Semaphore::new(bytes_max.min(Semaphore::MAX_PERMITS)));
+        Self { budget, reserve: bytes_max / 32 }
     }
 
     /// A copy of `said`, whose own buffer is that of a request.
     ///
     /// # Errors
-    /// `COORDINATOR_NOT_AVAILABLE`, upon which members come again, while others take up all the room.
+    /// `COORDINATOR_NOT_AVAILABLE`, upon which members come again, while others take up all the memory.
     pub fn copy(&self, said: &[u8]) -> Result<Bytes, ResponseError> {
         if said.is_empty() {
             return Ok(Bytes::new());
         }
-        Ok(Bytes::from_owner(Held { bytes: said.into(), _room: self.reserve(said.len())? }))
+        Ok(Bytes::from_owner(Held { bytes: said.into(), _permit: self.reserve(said.len())? }))
     }
 
     /// Takes `bytes` from the budget until the permit is dropped. Fails like [`Self::copy`].
     pub(super) fn reserve(&self, bytes: usize) -> Result<OwnedSemaphorePermit, ResponseError> {
         let full = ResponseError::CoordinatorNotAvailable;
         let length = u32::try_from(bytes).map_err(|_| full)?;
-        let room = Arc::clone(&self.room).try_acquire_many_owned(length).map_err(|_| full)?;
-        if bytes > SMALL_BYTES && self.room.available_permits() < self.reserve {
+        let permit = Arc::clone(&self.budget).try_acquire_many_owned(length).map_err(|_| full)?;
+        if bytes > SMALL_BYTES && self.budget.available_permits() < self.reserve {
             return Err(full);
         }
-        Ok(room)
+        Ok(permit)
     }
 }
 
@@ -72,7 +72,7 @@ mod tests {
     }
 
     #[test]
-    fn room_is_taken_until_the_last_copy_is_gone() {
+    fn memory_is_taken_until_the_last_copy_is_gone() {
         let kept = Kept::new(10);
         let first = kept.copy(b"range").unwrap();
         let told = first.slice(1..);

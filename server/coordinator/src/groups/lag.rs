@@ -88,7 +88,7 @@ impl Coordinator {
         broker: &Broker,
         series_max: usize,
     ) -> (Vec<(GroupLag, Vec<TopicOffsets>)>, usize) {
-        let (mut copies, mut omitted, mut room) = (Vec::new(), 0, series_max);
+        let (mut copies, mut omitted, mut series_left) = (Vec::new(), 0, series_max);
         for shard in self.shards() {
             let mut has_majority = false;
             shard.0.inspect(|_| has_majority = true);
@@ -103,8 +103,8 @@ impl Coordinator {
                     let mut unread = consumed(&ask, name);
                     unread.retain(|topic| !committed.contains_key(*topic));
                     let series = 1 + SERIES_PER_TOPIC * (committed.len() + unread.len());
-                    if let Some(left) = room.checked_sub(series) {
-                        room = left;
+                    if let Some(left) = series_left.checked_sub(series) {
+                        series_left = left;
                         copies.push((GroupLag::new(name, stored), topics(broker, &ask, name)));
                     } else {
                         omitted += series;

@@ -1,6 +1,6 @@
 //! The groups of one partition of `__consumer_offsets`, on the node that coordinates them.
 //!
-//! Pure: requests and the time come in, answers and records go out. What is stored comes back as
+//! Pure: requests and the time come in, responses and records go out. What is stored comes back as
 //! [`Machine::stored`] once it is committed; what offsets are committed is the [`Table`]'s to say.
 //!
 //! Invariants:
@@ -189,7 +189,7 @@ impl Machine {
         self.consumers.values()
     }
 
-    /// Whether there is no room for another group.
+    /// Whether there is no capacity for another group.
     pub(super) fn is_full(&self) -> bool {
         self.groups.len() + self.consumers.len() + self.shares.len() + self.streams.len()
             >= GROUPS_MAX
@@ -346,7 +346,7 @@ impl Machine {
         group.heartbeat(caller, now)
     }
 
-    /// Lets members go, each by member id and instance; what each is answered.
+    /// Lets members go, each by member id and instance; returns the result for each.
     ///
     /// # Errors
     /// `UNKNOWN_MEMBER_ID` when there is no such group.
@@ -366,9 +366,9 @@ impl Machine {
         let leave = |(member, instance): &(String, Option<String>)| {
             group.leave(member, instance.as_deref(), now, limits, fx)
         };
-        let answers = members.iter().map(leave).collect();
+        let responses = members.iter().map(leave).collect();
         self.settle(id, table);
-        Ok(answers)
+        Ok(responses)
     }
 
     /// Deletes a group that has no members, with all that is stored of it.
@@ -447,7 +447,7 @@ impl Machine {
         if records.is_empty() {
             fx.stored(token, Ok(()));
         } else {
-            write_all(records, Then::Answer(token), fx);
+            write_all(records, Then::Respond(token), fx);
         }
     }
 
@@ -463,7 +463,7 @@ impl Machine {
     ) {
         match then {
             Then::Nothing => {}
-            Then::Answer(token) => fx.stored(token, result),
+            Then::Respond(token) => fx.stored(token, result),
             Then::Deleted { group: id, token } => {
                 let is_known = self.contains(&id);
                 if let Some(stored) = table.get(&id).filter(|_| result.is_err() && !is_known) {

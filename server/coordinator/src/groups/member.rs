@@ -47,7 +47,7 @@ impl Member {
         own.map_or_else(Bytes::new, |own| own.metadata.clone())
     }
 
-    /// Somebody who waits for an answer has not gone, except that nobody waits for a new member longer than for its first
+    /// Somebody who waits for a response has not gone, except that nobody waits for a new member longer than for its first
     /// rebalance.
     pub(super) fn waits(&self) -> bool {
         !self.is_new && (self.joining.is_some() || self.syncing.is_some())

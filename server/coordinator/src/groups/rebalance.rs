@@ -78,12 +78,12 @@ impl Group {
         self.sync_deadline = Some(now.ms + self.rebalance_timeout());
         let ids: Vec<String> = self.members.keys().cloned().collect();
         for id in ids {
-            let answer = self.joined(&id, self.is_leader(&id), false);
+            let response = self.joined(&id, self.is_leader(&id), false);
             let Some(member) = self.members.get_mut(&id) else { continue };
             member.is_new = false;
             member.heard(now.ms);
             if let Some(token) = member.joining.take() {
-                fx.joined(token, answer);
+                fx.joined(token, response);
             }
         }
     }

@@ -7,7 +7,7 @@ use super::effects::Reply;
 use jangbu_boxed::boxed;
 use jangbu_broker::Broker;
 
-/// What a request that waits is answered.
+/// The response to a request that waits.
 ///
 /// # Errors
 /// `NOT_COORDINATOR` when this node ceases to coordinate, or stops.

@@ -31,7 +31,7 @@ pub struct Sync {
 }
 
 impl Group {
-    /// Takes a sync request; it is answered through `fx`, at once or when the leader's assignment is stored.
+    /// Takes a sync request; it gets a response through `fx`, at once or when the leader's assignment is stored.
     pub fn sync(&mut self, ask: Sync, token: Token, now: Now, fx: &mut Effects) {
         if let Err(code) = self.check_sync(&ask) {
             fx.synced(token, Synced::refused(code));
@@ -60,10 +60,10 @@ impl Group {
                 self.unsynced.remove(&id);
                 let Some(member) = self.members.get_mut(&id) else { return };
                 member.heard(now.ms);
-                let answer = self.members.get(&id).map(|member| self.synced(member));
+                let response = self.members.get(&id).map(|member| self.synced(member));
                 fx.synced(
                     token,
-                    answer.unwrap_or_else(|| Synced::refused(ResponseError::UnknownMemberId)),
+                    response.unwrap_or_else(|| Synced::refused(ResponseError::UnknownMemberId)),
                 );
             }
         }
@@ -124,13 +124,13 @@ impl Group {
         self.enter(State::Stable, now);
         let ids: Vec<String> = self.members.keys().cloned().collect();
         for id in ids {
-            let Some(answer) = self.members.get(&id).map(|member| self.synced(member)) else {
+            let Some(response) = self.members.get(&id).map(|member| self.synced(member)) else {
                 continue;
             };
             let Some(member) = self.members.get_mut(&id) else { continue };
             if let Some(token) = member.syncing.take() {
                 member.heard(now.ms);
-                fx.synced(token, answer);
+                fx.synced(token, response);
             }
         }
     }

@@ -186,7 +186,7 @@ impl Table {
 
     /// Whether these offsets may become pending. Those that replace pending offsets of the same producer count only by
     /// their growth, so a retry is never refused.
-    pub(super) fn has_room_for(
+    pub(super) fn has_capacity_for(
         &self,
         group: &str,
         producer_id: i64,

@@ -185,7 +185,7 @@ fn a_group_takes_no_more_members_than_it_may_have() {
 }
 
 #[test]
-fn whoever_finds_no_room_is_not_waited_for() {
+fn whoever_finds_the_group_full_is_not_waited_for() {
     let mut world = World::new();
     world.limits.members_max = 2;
     let members = world.settled("g", 1);

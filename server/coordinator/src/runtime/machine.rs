@@ -8,7 +8,7 @@ use kafka_protocol::ResponseError;
 use super::{Error, InternalTopic, Pair};
 use jangbu_replication::partition::Guard;
 
-/// A request that waits for its answer.
+/// A request that waits for its response.
 pub type Token = u64;
 
 /// The time, as an argument.

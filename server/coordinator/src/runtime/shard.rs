@@ -1,10 +1,10 @@
 //! One partition of an internal topic on one replica.
 //!
 //! Every replica reads what is committed into its table. The one that leads coordinates, once its table holds everything
-//! that was ever acknowledged: it answers clients, and what it must keep goes through the queue into the log.
+//! that was ever acknowledged: it responds to clients, and what it must keep goes through the queue into the log.
 //!
 //! Invariants:
-//! - A request is answered from a state that belongs to one term of leadership; when that ends, whoever waits is sent to
+//! - A request is served from a state that belongs to one term of leadership; when that ends, whoever waits is sent to
 //!   look for the coordinator, and what is queued is dropped.
 //! - Whatever is told to be stored is in the table by then.
 //! - A state machine is loaded from a table that holds every write of earlier ones that will ever commit, and gets only the
@@ -121,7 +121,7 @@ impl<M: StateMachine> Shard<M> {
         self.started + std::time::Duration::from_millis(ms)
     }
 
-    /// Has a request worked on that is answered later: through the receiver, which fails when this node ceases to
+    /// Has a request worked on that gets a response later: through the receiver, which fails when this node ceases to
     /// coordinate.
     ///
     /// # Errors
@@ -146,15 +146,15 @@ impl<M: StateMachine> Shard<M> {
         Ok(worked.map(|()| receiver))
     }
 
-    /// Has a request worked on that is answered at once.
+    /// Has a request worked on that gets a response at once.
     ///
     /// # Errors
     /// [`Error::NotLeader`], [`Error::Loading`].
     pub fn act<R>(&self, work: impl FnOnce(Request<'_, M>) -> R) -> Result<R, Error> {
         let now = self.now();
-        let (mut state, answer, fx) = self.run(self.state.lock(), now, work)?;
+        let (mut state, response, fx) = self.run(self.state.lock(), now, work)?;
         self.carry_out(&mut state, fx);
-        Ok(answer)
+        Ok(response)
     }
 
     /// Runs a request on the state machine. If it panics, the state machine is discarded and loaded again from the table.
@@ -229,7 +229,7 @@ impl<M: StateMachine> Shard<M> {
     fn machine<'a>(&self, leading: &'a mut Option<(i32, M)>) -> Result<&'a mut M, Error> {
         if !self.partition.leads() {
             if leading.is_some() {
-                // Whoever waits for an answer is to look elsewhere.
+                // Whoever waits for a response is to look elsewhere.
                 self.wake.notify_one();
             }
             return Err(Error::NotLeader);
@@ -244,7 +244,7 @@ impl<M: StateMachine> Shard<M> {
         }
     }
 
-    /// Whether so much waits to be stored that nobody should ask for more before being answered.
+    /// Whether so much waits to be stored that nobody should ask for more before getting a response.
     pub fn is_busy(&self) -> bool {
         self.state.lock().queue.is_long()
     }
@@ -282,11 +282,11 @@ impl<M: StateMachine> Shard<M> {
         }
     }
 
-    /// Answers, queues and sets the clock.
+    /// Responds, queues and sets the clock.
     pub(super) fn carry_out(&self, state: &mut State<M>, fx: EffectsOf<M>) {
         for (token, reply) in fx.replies {
             if let Some(waiter) = state.waiting.remove(&token) {
-                // Somebody who has gone needs no answer.
+                // Somebody who has gone needs no response.
                 let _ = waiter.send(reply);
             }
         }
@@ -328,7 +328,7 @@ impl<M: StateMachine> Shard<M> {
     /// Waits until the table holds everything that any node has acknowledged before the call.
     ///
     /// # Errors
-    /// [`Error::NotLeader`] when another node may lead; [`Error::Timeout`] when too few answer.
+    /// [`Error::NotLeader`] when another node may lead; [`Error::Timeout`] when too few respond.
     #[boxed]
     pub async fn linearize(&self) -> Result<(), Error> {
         match self.partition.linearize().await {

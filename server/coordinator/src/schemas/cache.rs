@@ -257,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn the_least_recently_used_entries_make_room() {
+    fn the_least_recently_used_entries_are_evicted() {
         let mut cache = Bounded::default();
         for key in 0..10 {
             cache.put(key, (), 0, CACHE_BYTES_MAX / 4);

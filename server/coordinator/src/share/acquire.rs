@@ -7,7 +7,7 @@
 
 use std::sync::Arc;
 
-use jangbu_base::resources::answers::{AnswerRoom, Reserved};
+use jangbu_base::resources::responses::{Reserved, ResponseMemory};
 use jangbu_boxed::boxed;
 use jangbu_broker::error_codes::partition_code;
 use jangbu_broker::isolation::Isolation;
@@ -39,7 +39,7 @@ pub struct Delivery {
     pub bytes: usize,
     /// It is the last delivery of one record, which must be the only one that its member holds.
     pub is_last: bool,
-    pub room: Reserved,
+    pub reserved: Reserved,
     pub claim: Claim,
 }
 
@@ -86,8 +86,8 @@ struct Plan {
 
 /// Response memory that grows without waiting.
 struct Memory<'a> {
-    answers: &'a AnswerRoom,
-    room: Reserved,
+    pool: &'a ResponseMemory,
+    reserved: Reserved,
     bytes: usize,
 }
 
@@ -95,8 +95,8 @@ impl Memory<'_> {
     fn grow_to(&mut self, bytes: usize) -> bool {
         if bytes > self.bytes {
             let more = (bytes - self.bytes).max(READ_BYTES_MIN);
-            let Some(room) = self.answers.reserve_now(more) else { return false };
-            self.room.add(room);
+            let Some(reserved) = self.pool.reserve_now(more) else { return false };
+            self.reserved.add(reserved);
             self.bytes += more;
         }
         true
@@ -117,7 +117,7 @@ impl SharePartition {
         if !self.log.has_quorum() {
             return Err(ResponseError::NotLeaderOrFollower);
         }
-        wanted.bytes_max = wanted.bytes_max.min(self.node.broker.answers.share_bytes());
+        wanted.bytes_max = wanted.bytes_max.min(self.node.broker.response_memory.share_bytes());
         let (plan, selection, claim) = {
             let mut inner = self.inner.lock();
             self.check_open(&inner)?;
@@ -147,15 +147,15 @@ impl SharePartition {
         mut selection: Selection,
         mut claim: Claim,
     ) -> Result<Option<Delivery>, ResponseError> {
-        let answers = &self.node.broker.answers;
-        let bytes = first.bytes.max(answers.batch_bytes());
-        let room = if selection.wanted.is_first {
-            Some(answers.reserve(bytes).await)
+        let pool = &self.node.broker.response_memory;
+        let bytes = first.bytes.max(pool.batch_bytes());
+        let reserved = if selection.wanted.is_first {
+            Some(pool.reserve(bytes).await)
         } else {
-            answers.reserve_now(bytes)
+            pool.reserve_now(bytes)
         };
-        let Some(room) = room else { return Ok(None) };
-        let mut memory = Memory { answers, room, bytes };
+        let Some(reserved) = reserved else { return Ok(None) };
+        let mut memory = Memory { pool, reserved, bytes };
         let filled = self.fill(&mut selection, &mut claim, &mut memory).await;
         let is_current = {
             let inner = self.inner.lock();
@@ -167,9 +167,17 @@ impl SharePartition {
         }
         // After an error, the next fetch meets it again.
         let Selection { batches, ranges, records, bytes, is_last, .. } = selection;
-        answers.note_batch(batches.iter().map(|batch| batch.payload.len()).max().unwrap_or(0));
-        memory.room.shrink(bytes);
-        Ok(Some(Delivery { batches, ranges, records, bytes, is_last, room: memory.room, claim }))
+        pool.note_batch(batches.iter().map(|batch| batch.payload.len()).max().unwrap_or(0));
+        memory.reserved.shrink(bytes);
+        Ok(Some(Delivery {
+            batches,
+            ranges,
+            records,
+            bytes,
+            is_last,
+            reserved: memory.reserved,
+            claim,
+        }))
     }
 
     async fn fill(

@@ -1,4 +1,4 @@
-//! Makes room among the open share partitions by closing those that have nothing to do.
+//! Frees slots for share partitions by closing open ones that have nothing to do.
 //!
 //! A dormant one is only a note of where its log ended. Fetches pass it by until the log grows, so idle groups do not keep displacing
 //! each other.

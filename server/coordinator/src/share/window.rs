@@ -192,26 +192,26 @@ impl Window {
 
     /// The first run of offsets in `within` that may be acquired, and how often they have been delivered.
     pub(super) fn available(&self, within: Range<i64>) -> Option<(Range<i64>, u16)> {
-        let room = u64::from(self.rules.locks_max).saturating_sub(self.unfinished);
+        let capacity = u64::from(self.rules.locks_max).saturating_sub(self.unfinished);
         let mut spans = self.spans[self.position(within.start)..].iter();
-        let room_to_start = LazyCell::new(|| self.room_to_start());
+        let capacity_to_start = LazyCell::new(|| self.capacity_to_start());
         let is_free = |span: &&Span| {
-            span.status == Status::Available && (span.count > 0 || *room_to_start > 0)
+            span.status == Status::Available && (span.count > 0 || *capacity_to_start > 0)
         };
         let (offsets, count) = match spans.find(is_free) {
             Some(Span { offsets, count: 0, .. }) => {
                 let start = offsets.start.max(within.start);
-                (start..offsets.end.min(start.saturating_add_unsigned(*room_to_start)), 0)
+                (start..offsets.end.min(start.saturating_add_unsigned(*capacity_to_start)), 0)
             }
             Some(span) => (span.offsets.clone(), span.count),
-            None => (self.next..self.next.saturating_add_unsigned(room), 0),
+            None => (self.next..self.next.saturating_add_unsigned(capacity), 0),
         };
         let offsets = offsets.start.max(within.start)..offsets.end.min(within.end);
         (!offsets.is_empty()).then_some((offsets, count))
     }
 
     /// How many undelivered records in `spans` may be acquired. After a redrive they can far exceed the lock limit.
-    fn room_to_start(&self) -> u64 {
+    fn capacity_to_start(&self) -> u64 {
         let locks_max = u64::from(self.rules.locks_max);
         if self.unfinished <= locks_max {
             return locks_max;

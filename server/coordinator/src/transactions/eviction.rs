@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use super::state::{Table, entry_bytes};
 
-/// To make room for its own client, an id that came alone on its connection must have been idle for this long.
+/// To be evicted for its own client, an id that came alone on its connection must have been idle for this long.
 const IDLE_MS_MIN: i64 = 60_000;
 
 /// Who has asked for an id.
@@ -39,7 +39,7 @@ fn hash(value: impl Hash) -> u64 {
 pub(super) struct Creators(pub(super) HashMap<Arc<str>, Creator>);
 
 impl Creators {
-    /// About `bytes` of ids, to make room for one of `asking`. `idle_ms` takes an id's last update, and is `None` if it is active.
+    /// About `bytes` of ids, to free memory for one of `asking`. `idle_ms` takes an id's last update, and is `None` if it is active.
     pub(super) fn victims(
         &self,
         table: &Table,

@@ -140,7 +140,7 @@ impl Machine {
         step: &mut Step<'_>,
     ) {
         if matches!(request.operation, Operation::Init { .. }) && step.table.get(id).is_none() {
-            self.make_room(request.creator, history, step);
+            self.evict_for(request.creator, history, step);
         }
         let (id, mut active) = self.take(id);
         let result = immediate(&request.operation, step.table.get(&id), &active);
@@ -219,7 +219,7 @@ impl Machine {
     }
 
     /// Evicts idle ids if new ones are about to be refused.
-    fn make_room(
+    fn evict_for(
         &mut self,
         asking: Creator,
         history: impl FnOnce() -> History,
@@ -352,8 +352,8 @@ impl Machine {
                 wall_ms: step.now.wall_ms,
                 timeout_ms_max: step.limits.timeout_ms_max,
                 fresh_id: request.fresh_id,
-                has_room_for_ids: bytes < step.limits.bytes_max / 4 * 3,
-                has_room_for_partitions: has_reserve || bytes < step.limits.bytes_max,
+                has_memory_for_ids: bytes < step.limits.bytes_max / 4 * 3,
+                has_memory_for_partitions: has_reserve || bytes < step.limits.bytes_max,
             };
             let Decision { next: changed, result } =
                 rules::decide(next.as_ref().or(stored), &request.operation, given);

@@ -69,9 +69,9 @@ pub(super) struct Circumstances {
     /// An unused producer id.
     pub(super) fresh_id: Option<i64>,
     /// Whether the memory budget allows another transactional id.
-    pub(super) has_room_for_ids: bool,
+    pub(super) has_memory_for_ids: bool,
     /// Whether it allows more partitions.
-    pub(super) has_room_for_partitions: bool,
+    pub(super) has_memory_for_partitions: bool,
 }
 
 /// The state to store, if it changes, and the response once it is stored.
@@ -175,7 +175,7 @@ fn init(
         return Err(ResponseError::InvalidTransactionTimeout);
     }
     let kept = match current {
-        None if !given.has_room_for_ids => return Err(ResponseError::CoordinatorNotAvailable),
+        None if !given.has_memory_for_ids => return Err(ResponseError::CoordinatorNotAvailable),
         None => None,
         Some(current) => {
             let is_retry = expected.is_some() && expected == current.previous;
@@ -237,7 +237,7 @@ fn add(
     if next.partitions.stored_bytes() > PARTITIONS_BYTES_MAX {
         return Err(ResponseError::PolicyViolation);
     }
-    if !given.has_room_for_partitions {
+    if !given.has_memory_for_partitions {
         return Err(ResponseError::CoordinatorNotAvailable);
     }
     Ok(Decision { next: Some(next), result: Ok(added) })

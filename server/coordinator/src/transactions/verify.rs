@@ -72,10 +72,10 @@ impl Coordinator {
         let started = Instant::now();
         loop {
             let results = self.verify_at_leader(request).await;
-            let is_answer = |results: &Results| {
+            let is_complete = |results: &Results| {
                 results.len() == request.partitions.len() && !results.iter().any(is_unavailable)
             };
-            if let Some(results) = results.filter(is_answer) {
+            if let Some(results) = results.filter(is_complete) {
                 return Ok(results);
             }
             if started.elapsed() >= RETRY_TIME || self.broker.draining.is_cancelled() {

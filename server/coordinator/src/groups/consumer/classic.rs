@@ -29,7 +29,7 @@ use crate::groups::group::CONSUMER;
 use crate::groups::{Caller, Join, Sync};
 
 impl Group {
-    /// Takes a join request, of somebody new or of a member that joins again. The answer counts once what has changed is stored.
+    /// Takes a join request, of somebody new or of a member that joins again. The response counts once what has changed is stored.
     ///
     /// # Errors
     /// `GROUP_MAX_SIZE_REACHED`, `INCONSISTENT_GROUP_PROTOCOL`, `MEMBER_ID_REQUIRED`, `UNKNOWN_MEMBER_ID`, `FENCED_INSTANCE_ID`;
@@ -41,7 +41,7 @@ impl Group {
     ) -> Result<Joined, ResponseError> {
         let is_new = ask.member_id.is_empty();
         let id = if is_new { ask.new_id.as_str() } else { ask.member_id.as_str() };
-        self.check_room(id, ask.instance.as_deref(), context.limits().members_max)
+        self.check_capacity(id, ask.instance.as_deref(), context.limits().members_max)
             .map_err(|refusal| refusal.code)?;
         if is_too_large(&ask.protocols, context.topics) {
             return Err(ResponseError::UnknownServerError);
@@ -187,7 +187,7 @@ impl Group {
         all.any(|(topic, partition)| !self.is_free(topic, partition, &member.id))
     }
 
-    /// Takes out those who leave, whatever protocol they follow: administrators remove members like this. What each is answered;
+    /// Takes out those who leave, whatever protocol they follow: administrators remove members like this. Returns the result for each;
     /// an empty member id stands for whoever has the instance name.
     pub(in crate::groups) fn let_go(
         &mut self,
@@ -203,21 +203,21 @@ impl Group {
             gone.push(member.id.clone());
             Ok(())
         };
-        let answers = who.iter().map(&mut leave).collect();
+        let responses = who.iter().map(&mut leave).collect();
         self.remove(&gone, context);
-        answers
+        responses
     }
 
-    /// Remembers who leaves while the group turns into a classic one; what each is answered.
+    /// Remembers who leaves while the group turns into a classic one; returns the result for each.
     pub(super) fn note_leavers(
         &mut self,
         who: &[(String, Option<String>)],
     ) -> Vec<Result<(), ResponseError>> {
-        let mut answers = Vec::with_capacity(who.len());
+        let mut responses = Vec::with_capacity(who.len());
         for (id, instance) in who {
             let leaver = self.leaver(id, instance.as_deref()).map(|member| member.id.clone());
             let is_new = |id: &String| self.own.leavers.iter().all(|(known, _)| known != id);
-            answers.push(match leaver {
+            responses.push(match leaver {
                 Ok(id) if is_new(&id) => {
                     self.own.leavers.push((id, instance.clone()));
                     Ok(())
@@ -226,7 +226,7 @@ impl Group {
                 Err(code) => Err(code),
             });
         }
-        answers
+        responses
     }
 
     fn leaver(&self, id: &str, instance: Option<&str>) -> Result<&Member, ResponseError> {

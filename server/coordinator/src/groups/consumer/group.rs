@@ -236,7 +236,7 @@ impl<P: Kind> Group<P> {
         fx.write(records, then);
     }
 
-    /// Answers when everything is stored.
+    /// Responds when everything is stored.
     pub(in crate::groups) fn tell(
         &mut self,
         token: Token,

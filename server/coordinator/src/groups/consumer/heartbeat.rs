@@ -84,7 +84,7 @@ impl Beat {
 }
 
 impl Group {
-    /// Takes a heartbeat of a member that stays or joins. The answer counts once what has changed is stored.
+    /// Takes a heartbeat of a member that stays or joins. The response counts once what has changed is stored.
     ///
     /// # Errors
     /// `GROUP_MAX_SIZE_REACHED`, `UNKNOWN_MEMBER_ID`, `FENCED_MEMBER_EPOCH`, `UNRELEASED_INSTANCE_ID`, `FENCED_INSTANCE_ID`,
@@ -94,7 +94,11 @@ impl Group {
         beat: &Beat,
         context: &Context<'_>,
     ) -> Result<Heard, Refusal> {
-        self.check_room(&beat.member_id, beat.instance.as_deref(), context.limits().members_max)?;
+        self.check_capacity(
+            &beat.member_id,
+            beat.instance.as_deref(),
+            context.limits().members_max,
+        )?;
         let replaced = self.check(&beat.sender())?;
         if let Some(regex) = beat.regex.as_deref().filter(|regex| !regex.is_empty()) {
             self.check_regex(regex, beat, context.topics)?;

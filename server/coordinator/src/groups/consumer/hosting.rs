@@ -1,10 +1,10 @@
 //! Groups that change their protocol with members in them, and requests of the classic protocol to consumer groups.
 //!
-//! A classic group becomes a consumer group at once: whoever asks is answered when it is stored, and until then the classic group is
+//! A classic group becomes a consumer group at once: whoever asks gets a response when it is stored, and until then the classic group is
 //! what another coordinator would find. The other way the group changes when that is stored, in one write; meanwhile nobody joins it,
 //! and whoever leaves is taken out then.
 //!
-//! Not here: what becomes of the members (`migration.rs`), what they are answered (`classic.rs`).
+//! Not here: what becomes of the members (`migration.rs`), their responses (`classic.rs`).
 
 use std::sync::Arc;
 
@@ -110,8 +110,8 @@ impl Machine {
         }
         self.schedule(&id);
         if !leavers.is_empty() {
-            // They were answered when they asked.
-            let _answers = self.leave(&id, &leavers, table, now, limits, fx);
+            // They got their responses when they asked.
+            let _responses = self.leave(&id, &leavers, table, now, limits, fx);
         }
     }
 
@@ -127,10 +127,10 @@ impl Machine {
         let topics = Arc::clone(&self.topics);
         let context = Context { topics: &topics, now, limits };
         let group = self.consumers.get_mut(id)?;
-        let answer = work(group, &context, fx);
+        let response = work(group, &context, fx);
         self.settle_consumers(id, table, &context, fx);
         self.schedule(id);
-        Some(answer)
+        Some(response)
     }
 
     /// Takes a join request of the classic protocol to a consumer group that has members.

@@ -30,7 +30,7 @@ impl Machine {
         if group.turning { None } else { group.hear_again(beat, &context) }
     }
 
-    /// Takes a heartbeat of the consumer protocol; it is answered through `fx`, at once or when what has changed is stored.
+    /// Takes a heartbeat of the consumer protocol; it gets a response through `fx`, at once or when what has changed is stored.
     pub fn beat(
         &mut self,
         beat: &Beat,
@@ -92,7 +92,7 @@ impl Machine {
         Ok(heard)
     }
 
-    /// Makes room for a classic group where a consumer or streams group is empty.
+    /// Makes way for a classic group where a consumer or streams group is empty.
     pub(in crate::groups) fn yield_to_classic<P: Kind>(
         &mut self,
         id: &str,

@@ -83,7 +83,7 @@ impl Progress {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Current<K = Uuid> {
     pub epoch: i32,
-    /// The epoch before: an answer with a new one may be lost.
+    /// The epoch before: a response with a new one may be lost.
     pub(crate) previous_epoch: i32,
     pub progress: Progress,
     pub assigned: Owned<K>,

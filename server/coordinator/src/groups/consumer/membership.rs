@@ -37,7 +37,7 @@ impl<P: Kind> Group<P> {
         if changes { (calm / SOONER).max(INTERVAL_MIN_MS).min(calm) } else { calm }
     }
 
-    pub(in crate::groups) fn check_room(
+    pub(in crate::groups) fn check_capacity(
         &self,
         member: &str,
         instance: Option<&str>,
@@ -202,7 +202,7 @@ fn check_instance<P: Kind>(known: &Member<P>, member: &str, instance: &str) -> R
     Err(Refusal::new(ResponseError::FencedInstanceId, text))
 }
 
-/// The epoch must be the member's, or the one before if the answer with the newer one may have been lost. Epoch 0 always
+/// The epoch must be the member's, or the one before if the response with the newer one may have been lost. Epoch 0 always
 /// joins again.
 fn check_epoch<P: Kind>(member: &Member<P>, beat: &Sender<'_, P::Key>) -> Result<(), Refusal> {
     let current = &member.current;

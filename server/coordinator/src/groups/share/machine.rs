@@ -101,7 +101,7 @@ impl Machine {
         Ok(())
     }
 
-    /// Loads a state. The result is valid only once `token` is answered without an error.
+    /// Loads a state. The result is valid only once `token` gets a response without an error.
     pub(in crate::groups) fn load_share_state(
         &mut self,
         id: &str,

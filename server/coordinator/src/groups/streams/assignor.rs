@@ -1,4 +1,4 @@
-//! The sticky assignor: equal shares of active tasks, then standbys, each where its state already is if there is room.
+//! The sticky assignor: equal shares of active tasks, then standbys, each where its state already is if there is capacity.
 //!
 //! Invariants:
 //! - The active tasks of two members differ in number by one at most.

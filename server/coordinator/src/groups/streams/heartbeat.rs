@@ -83,7 +83,7 @@ impl Group {
         let (settings, owned) =
             (context.topics.streams_settings(&self.id), tasks::reported(request));
         if request.member_epoch == 0 {
-            self.check_room(id, request.instance_id.as_deref(), settings.members_max)?;
+            self.check_capacity(id, request.instance_id.as_deref(), settings.members_max)?;
         }
         let replaced = self.check(&beat.sender(owned.as_ref()))?;
         self.adopt_topology(request)?;

@@ -61,7 +61,7 @@ impl Client {
     }
 }
 
-/// What a heartbeat to group `g` is answered when everything is stored.
+/// The response to a heartbeat to group `g`, once everything is stored.
 fn told(world: &mut World, beat: &Beat) -> Result<Heard, ResponseError> {
     let token = world.beat("g", beat);
     world.store_all();
@@ -219,7 +219,7 @@ fn members_ask_for_another_assignor_and_get_new_shares() {
 }
 
 #[test]
-fn an_epoch_that_is_not_the_members_fences_it_unless_an_answer_was_lost() {
+fn an_epoch_that_is_not_the_members_fences_it_unless_a_response_was_lost() {
     let mut world = world();
     let mut a = Client::join(&mut world, "a", joins("a", &["t"]));
     let had = a.owned.clone();
@@ -485,7 +485,7 @@ fn a_group_takes_no_more_members_than_it_may_have() {
 }
 
 #[test]
-fn a_static_member_has_its_place_in_a_full_group_and_when_an_answer_was_lost() {
+fn a_static_member_has_its_place_in_a_full_group_and_when_a_response_was_lost() {
     let mut world = world();
     world.limits.consumer.members_max = 1;
     let named = |beat: Beat| Beat { instance: Some("one".to_owned()), ..beat };

@@ -1,7 +1,7 @@
 //! Whatever clients, the clock, topics and crashes do, a group of the consumer protocol keeps its promises.
 //!
 //! Clients join, beat, leave and fall silent at random, some with instance names, by names of topics and by expressions;
-//! answers are lost; writes are stored late, fail, are stored although nobody knows, or die with the coordinator; topics come,
+//! responses are lost; writes are stored late, fail, are stored although nobody knows, or die with the coordinator; topics come,
 //! grow and go. Each client does at once what it is told. What must hold:
 //! - what a client uses is its own in the coordinator's eyes, and nobody else's, so that no partition has two owners;
 //! - epochs that are told only grow, of the group and of a member;
@@ -24,7 +24,7 @@ const NAMES: [&str; 3] = ["t", "u1", "u2"];
 
 #[derive(Debug, Clone)]
 enum Step {
-    /// A client is heard, or joins if it is no member; its answer may be lost.
+    /// A client is heard, or joins if it is no member; its response may be lost.
     Beat {
         client: usize,
         lost: bool,
@@ -88,7 +88,7 @@ struct Client {
     owned: Assignment,
     /// It has a new subscription to tell.
     resubscribed: bool,
-    /// A heartbeat that is not answered, whether the answer is lost, and what it subscribes to.
+    /// A heartbeat that awaits its response, whether the response is lost, and what it subscribes to.
     waits: Option<(Token, bool, usize)>,
 }
 

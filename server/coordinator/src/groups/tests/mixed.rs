@@ -95,12 +95,12 @@ impl Client {
         }
     }
 
-    /// Whether it waits for an answer.
+    /// Whether it waits for a response.
     pub(super) fn waits(&self) -> bool {
         self.waits.is_some()
     }
 
-    /// Nobody answers any more.
+    /// Nobody responds any more.
     pub(super) fn hang_up(&mut self) {
         self.waits = None;
     }
@@ -155,9 +155,9 @@ impl Client {
         Caller { member_id, instance, generation: self.epoch }
     }
 
-    /// Takes the answer that it waits for, if there is one.
+    /// Takes the response that it waits for, if there is one.
     pub(super) fn hear(&mut self, world: &World) {
-        let Some(token) = self.waits.filter(|token| world.was_answered(*token)) else { return };
+        let Some(token) = self.waits.filter(|token| world.has_response(*token)) else { return };
         self.waits = None;
         if self.kind == Kind::Consumer {
             match world.heard(token).unwrap() {
@@ -189,7 +189,7 @@ impl Client {
                 Ok(bytes) => self.get(&bytes),
                 Err(code) => self.refused(code),
             },
-            Next::Heartbeat => unreachable!("a heartbeat is answered at once"),
+            Next::Heartbeat => unreachable!("a heartbeat gets a response at once"),
         }
     }
 

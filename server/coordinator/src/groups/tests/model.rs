@@ -6,7 +6,7 @@
 //! - a member gets in a generation what that generation's leader assigned it, so that no partition has two owners;
 //! - a commit is taken only from a member of the newest generation, or while the group has no members;
 //! - what was acknowledged is the committed offset, until a later commit is;
-//! - every request is answered once, those that wait for a crashed coordinator excepted.
+//! - every request gets one response, those that wait for a crashed coordinator excepted.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -86,7 +86,7 @@ struct Model {
     /// In this life of the coordinator: what the leader of a generation has assigned.
     assigned: BTreeMap<i32, BTreeMap<String, String>>,
     newest: i32,
-    /// Commits that are not answered, and what they would commit.
+    /// Commits that await a response, and what they would commit.
     asked: BTreeMap<Token, i64>,
     acknowledged: Option<i64>,
     next_offset: i64,
@@ -219,13 +219,13 @@ impl Model {
     }
 
     fn acknowledge(&mut self) {
-        let answered: Vec<(Token, i64)> = self
+        let completed: Vec<(Token, i64)> = self
             .asked
             .iter()
-            .filter(|(token, _)| self.world.was_answered(**token))
+            .filter(|(token, _)| self.world.has_response(**token))
             .map(|(token, offset)| (*token, *offset))
             .collect();
-        for (token, offset) in answered {
+        for (token, offset) in completed {
             self.asked.remove(&token);
             if self.world.stored(token) == Some(Ok(())) {
                 assert!(Some(offset) > self.acknowledged, "commits are stored in their order");
@@ -235,9 +235,9 @@ impl Model {
     }
 
     fn fail_over(&mut self) {
-        let unanswered =
-            (self.died + 1..=self.world.tokens()).filter(|t| !self.world.was_answered(*t));
-        self.exempt.extend(unanswered);
+        let pending =
+            (self.died + 1..=self.world.tokens()).filter(|t| !self.world.has_response(*t));
+        self.exempt.extend(pending);
         self.died = self.world.tokens();
         self.asked.clear();
         self.world.fail_over();
@@ -297,7 +297,7 @@ impl Model {
 
     fn look_at(&mut self, at: usize) {
         let client = &mut self.clients[at];
-        if let Some(token) = client.waits.filter(|token| self.world.was_answered(*token)) {
+        if let Some(token) = client.waits.filter(|token| self.world.has_response(*token)) {
             client.waits = None;
             let joined = self.world.joined(token).unwrap();
             match joined.code {
@@ -312,7 +312,7 @@ impl Model {
             }
         }
         if let Some((token, generation)) =
-            client.syncs.filter(|(token, _)| self.world.was_answered(*token))
+            client.syncs.filter(|(token, _)| self.world.has_response(*token))
         {
             client.syncs = None;
             if let Ok(assignment) = self.world.synced(token).unwrap()
@@ -332,11 +332,8 @@ impl Model {
         }
         self.world.store_all();
         for token in 1..=self.world.tokens() {
-            let refused_at_once = !self.world.was_answered(token) && self.exempt.contains(&token);
-            assert!(
-                self.world.was_answered(token) || refused_at_once,
-                "{token} was never answered"
-            );
+            let refused_at_once = !self.world.has_response(token) && self.exempt.contains(&token);
+            assert!(self.world.has_response(token) || refused_at_once, "{token} got no response");
         }
     }
 }

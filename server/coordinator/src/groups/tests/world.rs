@@ -26,7 +26,7 @@ pub(super) struct World {
     /// Sees the clocks whenever offsets are checked.
     history: jangbu_engine::clock::History,
     writes: VecDeque<Write>,
-    /// What each request was answered.
+    /// The response to each request.
     replies: BTreeMap<Token, Reply>,
     next: Token,
     ids: u32,
@@ -101,14 +101,14 @@ impl World {
         self.next
     }
 
-    pub(super) fn was_answered(&self, token: Token) -> bool {
+    pub(super) fn has_response(&self, token: Token) -> bool {
         self.replies.contains_key(&token)
     }
 
     pub(super) fn take(&mut self, fx: Effects) {
         self.writes.extend(fx.writes);
         for (token, reply) in fx.replies {
-            assert!(self.replies.insert(token, reply).is_none(), "{token} was answered before");
+            assert!(self.replies.insert(token, reply).is_none(), "{token} got a response before");
         }
     }
 
@@ -126,7 +126,7 @@ impl World {
         token
     }
 
-    /// The answer to a join, which comes at once.
+    /// The response to a join, which comes at once.
     pub(super) fn join_first(&mut self, group: &str, ask: Join) -> Option<Joined> {
         let token = self.join(group, ask);
         self.joined(token)
@@ -146,7 +146,7 @@ impl World {
     pub(super) fn joined(&self, token: Token) -> Option<Joined> {
         match self.replies.get(&token)? {
             Reply::Joined(joined) => Some(joined.clone()),
-            other => panic!("{other:?} is no answer to a join"),
+            other => panic!("{other:?} is not a response to a join"),
         }
     }
 
@@ -186,7 +186,7 @@ impl World {
                 Some(code) => Err(code),
                 None => Ok(synced.assignment.clone()),
             }),
-            other => panic!("{other:?} is no answer to a sync"),
+            other => panic!("{other:?} is not a response to a sync"),
         }
     }
 
@@ -196,7 +196,7 @@ impl World {
                 Some(code) => Err(code),
                 None => Ok(String::from_utf8(synced.assignment.to_vec()).unwrap()),
             }),
-            other => panic!("{other:?} is no answer to a sync"),
+            other => panic!("{other:?} is not a response to a sync"),
         }
     }
 
@@ -233,9 +233,9 @@ impl World {
         let mut fx = Effects::default();
         let who = [(member.to_owned(), instance.map(str::to_owned))];
         let (table, limits) = (&self.table, &self.limits);
-        let answers = self.machine.leave(group, &who, table, self.now, limits, &mut fx);
+        let responses = self.machine.leave(group, &who, table, self.now, limits, &mut fx);
         self.take(fx);
-        answers?[0]
+        responses?[0]
     }
 
     /// Asks for a commit of partition 0 of `t`, in the version of members of consumer groups if there is such a group.
@@ -289,7 +289,7 @@ impl World {
     pub(super) fn stored(&self, token: Token) -> Option<Result<(), ResponseError>> {
         match self.replies.get(&token)? {
             Reply::Stored(result) => Some(*result),
-            other => panic!("{other:?} is no answer to a commit"),
+            other => panic!("{other:?} is not a response to a commit"),
         }
     }
 
@@ -378,7 +378,7 @@ impl World {
     pub(super) fn heard(&self, token: Token) -> Option<Result<Heard, ResponseError>> {
         match self.replies.get(&token)? {
             Reply::Heard(heard) => Some(heard.clone().map_err(|refusal| refusal.code)),
-            other => panic!("{other:?} is no answer to a heartbeat"),
+            other => panic!("{other:?} is not a response to a heartbeat"),
         }
     }
 
@@ -392,7 +392,7 @@ impl World {
         }
     }
 
-    /// Stores the oldest write and has the answer say that it may not be stored.
+    /// Stores the oldest write and has the response say that it may not be stored.
     pub(super) fn store_in_doubt(&mut self) {
         let Some(write) = self.writes.front() else { return };
         for record in write.records.clone() {

@@ -1,7 +1,7 @@
 //! Two producers compete for one transactional id while messages are delayed, duplicated and lost, writes end in doubt,
 //! transactions time out and the coordinator fails over. Every seed must keep these properties:
 //! - No producer id and epoch is granted to both producers.
-//! - No transaction hangs, and every request that its coordinator outlives is answered.
+//! - No transaction hangs, and every request that its coordinator outlives gets a response.
 //! - A transaction is committed entirely or not at all, as its producer was told. Version 1 guarantees this only if no
 //!   request arrives after its producer has moved on.
 
@@ -246,7 +246,7 @@ impl Model {
             self.write_marker();
             self.deliver_reply();
         }
-        assert!(self.asked.is_empty(), "seed {seed}: unanswered {:?}", self.asked);
+        assert!(self.asked.is_empty(), "seed {seed}: no response to {:?}", self.asked);
         assert!(!self.world.state().is_open(), "seed {seed}");
         assert!(self.partitions.values().all(|p| p.open.is_empty()), "seed {seed}: hanging");
         for (records, expected) in

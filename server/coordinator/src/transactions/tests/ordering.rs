@@ -1,4 +1,4 @@
-//! Requests wait for writes and markers, and nothing is answered from a write in doubt.
+//! Requests wait for writes and markers, and no response depends on a write in doubt.
 
 use kafka_protocol::ResponseError::{ConcurrentTransactions, CoordinatorNotAvailable};
 
@@ -7,7 +7,7 @@ use super::super::{Outcome, State, rules};
 use super::{World, add, added, bumped, end, init, partitions, verify};
 
 #[test]
-fn end_is_answered_at_prepare_and_the_next_transaction_shares_a_write_with_the_completion() {
+fn end_gets_its_response_at_prepare_and_the_next_transaction_shares_a_write_with_the_completion() {
     let (mut world, first) = World::at_epoch(0);
     let second = bumped(first);
     world.begin(first);
