@@ -13,7 +13,7 @@ use futures_util::stream;
 use tokio::sync::mpsc::{self, Sender};
 use tokio::time::sleep_until;
 
-use jangbu_base::resources::answers::Reserved;
+use jangbu_base::resources::responses::Reserved;
 use jangbu_base::resources::spill::Extent;
 use jangbu_broker::Broker;
 use jangbu_broker::slow_clients::{holds_up, progress_time};
@@ -24,12 +24,12 @@ const CHUNK_BYTES: usize = 16 << 10;
 
 type Chunks = Sender<io::Result<Bytes>>;
 
-/// A body of `bytes`, for which `room` is held while they are in memory.
-pub(super) fn spilling(broker: Arc<Broker>, bytes: Bytes, room: Reserved) -> Body {
+/// A body of `bytes`, for which `reserved` is held while they are in memory.
+pub(super) fn spilling(broker: Arc<Broker>, bytes: Bytes, reserved: Reserved) -> Body {
     let (chunks, mut received) = mpsc::channel(1);
     tokio::spawn(contained(async move {
         let spilled = send_from_memory(&broker, bytes, &chunks).await;
-        drop((room, broker));
+        drop((reserved, broker));
         let sent = match spilled {
             Ok(Some((extent, bytes))) => send_spilled(&extent, bytes, &chunks).await,
             other => other.map(drop),
@@ -54,7 +54,7 @@ async fn send_from_memory(
     while !rest.is_empty() {
         let pressure = async move {
             match watched {
-                None => broker.answers.demand().overdue(begun).await,
+                None => broker.response_memory.demand().overdue(begun).await,
                 Some((due, _)) => sleep_until(due.into()).await,
             }
         };
@@ -68,7 +68,7 @@ async fn send_from_memory(
             }
             () = pressure => {}
         }
-        if broker.answers.is_wanted() {
+        if broker.response_memory.is_wanted() {
             match spill(broker, &rest).await {
                 Ok(extent) => return Ok(Some((extent, rest.len()))),
                 Err(error) => {

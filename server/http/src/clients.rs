@@ -60,7 +60,7 @@ impl Clients {
             return None;
         };
         slot.connection.is_for_registry.store(is_for_registry, Ordering::Relaxed);
-        // Answers are written whole; waiting to fill a segment would only delay them.
+        // Responses are written whole; waiting to fill a segment would only delay them.
         if let Err(error) = stream.set_nodelay(true) {
             jangbu_log::debug!(%peer, %error, "failed to set TCP_NODELAY");
         }

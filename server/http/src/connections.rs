@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn the_oldest_stranger_of_the_busiest_address_makes_room() {
+    async fn the_oldest_stranger_of_the_busiest_address_is_evicted() {
         let mut slots = Slots::new(4);
         let lone = slots.take(peer(1)).await.unwrap();
         let user = slots.take(peer(2)).await.unwrap();

@@ -7,7 +7,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
 use zeroize::Zeroizing;
 
-/// Room for a token with many claims.
+/// Enough for a token with many claims.
 const HEADER_BYTES_MAX: usize = 32 << 10;
 
 /// What a request presents. It has no `Debug`, because it holds a secret.

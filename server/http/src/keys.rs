@@ -1,8 +1,8 @@
 //! Keys over HTTP: `GET /topics/{topic}/keys/{key}`, and `GET /topics/{topic}/keys?prefix=` for a list.
 //!
-//! Any node answers: it asks the one that leads. Keys and topics are percent-encoded bytes, which need not be UTF-8.
+//! Any node responds: it asks the one that leads. Keys and topics are percent-encoded bytes, which need not be UTF-8.
 //!
-//! Not here: what is asked for (`keys/query.rs`), how records look in JSON (`keys/json.rs`), the answer itself
+//! Not here: what is asked for (`keys/query.rs`), how records look in JSON (`keys/json.rs`), the response itself
 //! (`lookup.rs`).
 
 mod json;
@@ -21,7 +21,7 @@ use uuid::Uuid;
 use super::Shared;
 use jangbu_base::protocol::proto::get::get_request::Wanted;
 use jangbu_base::protocol::proto::get::{GetRequest, GetResponse, KeyRecord};
-use jangbu_base::resources::answers::Reserved;
+use jangbu_base::resources::responses::Reserved;
 use jangbu_broker::Broker;
 use jangbu_broker::lookup::{self, Partitioner, Searched};
 use jangbu_controller::Topic;
@@ -30,7 +30,7 @@ use query::{Format, Params, encode};
 
 /// Bytes of a list of keys, about.
 const LIST_BYTES: usize = 1 << 20;
-/// An answer from this size on holds room.
+/// A response from this size on holds memory.
 const SMALL_BYTES: usize = 16 << 10;
 
 const PARTITION: &str = "x-jangbu-partition";
@@ -47,7 +47,7 @@ struct Problem {
     text: String,
 }
 
-/// An answer, before there is room for it.
+/// A response, before there is memory for it.
 type Response = axum::http::Response<Bytes>;
 type Outcome = Result<Response, Problem>;
 
@@ -91,20 +91,20 @@ pub(super) async fn get(
     uri: Uri,
     headers: HeaderMap,
 ) -> response::Response {
-    answer(&shared, || one(&shared, &uri, &headers)).await
+    respond(&shared, || one(&shared, &uri, &headers)).await
 }
 
 /// `GET /topics/{topic}/keys`.
 pub(super) async fn list(State(shared): State<Shared>, uri: Uri) -> response::Response {
-    answer(&shared, || all(&shared, &uri)).await
+    respond(&shared, || all(&shared, &uri)).await
 }
 
-/// Takes room for an answer until it is sent, unless it is small. Nobody waits for room holding an answer: it is made again.
-async fn answer<F>(shared: &Shared, make: impl Fn() -> F) -> response::Response
+/// Takes memory for a response until it is sent, unless it is small. Nobody waits for memory holding a response: it is made again.
+async fn respond<F>(shared: &Shared, make: impl Fn() -> F) -> response::Response
 where
     F: Future<Output = Outcome>,
 {
-    let mut room = None;
+    let mut reserved = None;
     loop {
         let made = match make().await {
             Ok(made) => made,
@@ -114,11 +114,11 @@ where
         let Some(broker) = shared.status.broker().filter(|_| bytes >= SMALL_BYTES) else {
             return made.map(Body::from);
         };
-        if let Some(room) = room.or_else(|| broker.answers.reserve_now(bytes)) {
-            return with_room(Arc::clone(broker), made, room);
+        if let Some(reserved) = reserved.or_else(|| broker.response_memory.reserve_now(bytes)) {
+            return with_reservation(Arc::clone(broker), made, reserved);
         }
         drop(made);
-        room = Some(broker.answers.reserve(bytes).await);
+        reserved = Some(broker.response_memory.reserve(bytes).await);
     }
 }
 
@@ -222,7 +222,7 @@ async fn all(shared: &Shared, uri: &Uri) -> Outcome {
             tombstones: count > 1 && params.partition.is_none(),
             ..params.request()
         };
-        let found = lookup::answer_or_ask(&broker, request).await;
+        let found = lookup::respond_or_forward(&broker, request).await;
         if found.error != 0 {
             return Err(Problem::of(&found));
         }
@@ -268,7 +268,7 @@ fn accepted(headers: &HeaderMap) -> Format {
     if json { Format::Json } else { Format::Raw }
 }
 
-/// Whether the client has the answer with this tag already.
+/// Whether the client has the response with this tag already.
 fn is_known(headers: &HeaderMap, known: &str) -> bool {
     let given = headers.get_all(header::IF_NONE_MATCH).iter();
     let mut tags = given.filter_map(|value| value.to_str().ok()).flat_map(|list| list.split(','));
@@ -291,7 +291,7 @@ struct Place {
 }
 
 impl Place {
-    /// What no other answer has.
+    /// What no other response has.
     fn tag(&self, record: &KeyRecord) -> String {
         let Self { id, partition, format, .. } = self;
         format!("\"{}-{partition}-{}-{}\"", id.simple(), record.offset, format.name())
@@ -314,7 +314,7 @@ impl Place {
 
     fn missing(&self, found: &Searched, is_hashed: bool) -> Response {
         let (Self { topic, partition, .. }, high_watermark) = (self, found.high_watermark);
-        let mut text = match found.answered {
+        let mut text = match found.responded {
             1 => format!("key not found in {topic}-{partition} up to offset {high_watermark}\n"),
             count => format!("key not found in any of the {count} partitions of {topic}\n"),
         };
@@ -362,11 +362,15 @@ fn with_body(status: StatusCode, body: Bytes, content_type: &'static str) -> Res
     response
 }
 
-/// The room is given back when the body is sent or spilled.
-fn with_room(broker: Arc<Broker>, response: Response, room: Reserved) -> response::Response {
+/// The memory is given back when the body is sent or spilled.
+fn with_reservation(
+    broker: Arc<Broker>,
+    response: Response,
+    reserved: Reserved,
+) -> response::Response {
     let (mut head, body) = response.into_parts();
     head.headers.insert(header::CONTENT_LENGTH, HeaderValue::from(body.len()));
-    response::Response::from_parts(head, super::body::spilling(broker, body, room))
+    response::Response::from_parts(head, super::body::spilling(broker, body, reserved))
 }
 
 #[cfg(test)]
@@ -374,7 +378,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_client_that_has_the_answer_is_told_so() {
+    fn a_client_that_has_the_response_is_told_so() {
         let known = |given: &'static str| {
             let mut headers = HeaderMap::new();
             headers.insert(header::IF_NONE_MATCH, HeaderValue::from_static(given));

@@ -27,7 +27,7 @@ use jangbu_broker::access::Access;
 use jangbu_coordinator::schemas::{Code, Error};
 
 const CONTENT_TYPE: &str = "application/vnd.schemaregistry.v1+json";
-/// Room for the largest schema with its JSON escapes, references and metadata.
+/// Enough for the largest schema with its JSON escapes, references and metadata.
 const BODY_BYTES_MAX: usize = 4 << 20;
 /// A response from this size on counts against the node's response memory.
 const LARGE_BYTES: usize = 64 << 10;
@@ -83,12 +83,12 @@ async fn respond(shared: &Shared, request: Request<Body>) -> Result<Response, Er
             }
             return Ok(response);
         }
-        if let Some(room) = reserved.or_else(|| broker.answers.reserve_now(bytes)) {
-            let body = super::body::spilling(Arc::clone(broker), body, room);
+        if let Some(reservation) = reserved.or_else(|| broker.response_memory.reserve_now(bytes)) {
+            let body = super::body::spilling(Arc::clone(broker), body, reservation);
             return Ok(response(StatusCode::OK, bytes, body));
         }
         drop(body);
-        reserved = Some(broker.answers.reserve(bytes).await);
+        reserved = Some(broker.response_memory.reserve(bytes).await);
     }
 }
 

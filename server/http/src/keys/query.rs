@@ -8,7 +8,7 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, percent_e
 use jangbu_base::protocol::proto::get::GetRequest;
 use jangbu_broker::lookup::Partitioner;
 
-/// How a value is answered.
+/// How a value is returned.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Format {
     /// As it is.

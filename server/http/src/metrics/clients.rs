@@ -52,11 +52,11 @@ impl Clients {
 }
 
 fn each(from: &Sources<'_>, page: &mut Page, is_counter: bool) {
-    let mut room = from.series_max;
+    let mut series_left = from.series_max;
     for (id, samples) in from.clients.instances.iter().filter(|(_, s)| !s.values.is_empty()) {
         let instance = instance_name(*id);
-        let shown = samples.values.iter().take(room);
-        room -= shown.len();
+        let shown = samples.values.iter().take(series_left);
+        series_left -= shown.len();
         for (series, value) in shown.filter(|(series, _)| series.is_counter == is_counter) {
             let labels = [series.name.as_str(), samples.client_id.as_str(), instance.as_str()];
             let attributes: Vec<_> =

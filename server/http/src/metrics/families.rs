@@ -125,12 +125,12 @@ static FAMILIES: &[Family] = &[
     gauge(
         "jangbu_answer_bytes",
         "Bytes of fetch response data being read from storage or waiting to be sent to clients.",
-        |from, page| page.value(from.broker.answers.taken_bytes() as u64),
+        |from, page| page.value(from.broker.response_memory.taken_bytes() as u64),
     ),
     gauge(
         "jangbu_answer_limit_bytes",
         "Limit on jangbu_answer_bytes; at the limit fetches wait.",
-        |from, page| page.value(from.broker.answers.bytes_max() as u64),
+        |from, page| page.value(from.broker.response_memory.bytes_max() as u64),
     ),
     gauge(
         "jangbu_spill_bytes",
@@ -240,7 +240,7 @@ static FAMILIES: &[Family] = &[
     gauge(
         "jangbu_compaction_settled_bytes",
         "Bytes already compacted, as of the log cleaner's last scan.",
-        |from, page| page.value(from.broker.compaction.seen().settled_bytes),
+        |from, page| page.value(from.broker.compaction.seen().compacted_bytes),
     ),
     gauge(
         "jangbu_compaction_superseded_records",
@@ -304,7 +304,7 @@ static FAMILIES: &[Family] = &[
     counter(
         "jangbu_compaction_transferred_bytes_total",
         "Bytes of compacted batches sent to new replicas or to replicas behind the start of the Raft log.",
-        |from, page| page.value(from.broker.replicas.network().settled_bytes()),
+        |from, page| page.value(from.broker.replicas.network().compacted_bytes()),
     ),
     gauge(
         "jangbu_key_index_building_partitions",

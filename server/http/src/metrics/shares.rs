@@ -171,7 +171,11 @@ impl Shares {
     }
 
     /// The member counts of the groups that fit into the limit.
-    fn select_groups(&mut self, all: &Coordinators, mut room: usize) -> BTreeMap<String, usize> {
+    fn select_groups(
+        &mut self,
+        all: &Coordinators,
+        mut series_left: usize,
+    ) -> BTreeMap<String, usize> {
         let mut groups = all.groups.share_groups(|_| true);
         groups.sort_unstable_by(|a, b| a.id.cmp(&b.id));
         let mut selected = BTreeMap::new();
@@ -179,8 +183,8 @@ impl Shares {
             let states = all.shares.store.states(&group.id).unwrap_or_default();
             let topics: BTreeSet<_> = states.into_iter().map(|(topic, ..)| topic).collect();
             let series = 1 + SERIES_PER_TOPIC * topics.len();
-            if let Some(left) = room.checked_sub(series) {
-                room = left;
+            if let Some(left) = series_left.checked_sub(series) {
+                series_left = left;
                 selected.insert(group.id, group.members.len());
             } else {
                 self.omitted += series;

@@ -6,7 +6,7 @@ use jangbu_schemas::memory::Budget;
 
 use super::context::Context;
 
-/// Room for an array of a million numbers, which fits the default `max.message.bytes`.
+/// Enough for an array of a million numbers, which fits the default `max.message.bytes`.
 const BYTES_MAX: usize = 72 << 20;
 
 /// Created on first use.

@@ -29,7 +29,7 @@ use crate::status::Status;
 use jangbu_base::protocol::proto::metadata as proto;
 use jangbu_base::security::principal::{Caller, Groups, Principal};
 
-/// Room for a large token, and too little for anonymous requests to draw on the budget for bodies.
+/// Enough for a large token, and too little for anonymous requests to draw on the budget for bodies.
 const LOGIN_BYTES_MAX: usize = 48 << 10;
 
 /// The caller, and what the node offers it.

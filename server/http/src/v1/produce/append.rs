@@ -208,7 +208,7 @@ async fn append_all(
     let outcomes: Vec<Outcome> = stream::iter(partitions).buffered(PARTITIONS_MAX).concat().await;
     let errors = outcomes.iter().filter_map(|outcome| outcome.as_ref().err());
     let codes: Vec<i16> = errors.filter_map(Failure::kafka_code).collect();
-    broker.metrics.answered(Key::Kafka(ApiKey::Produce), begun, &codes);
+    broker.metrics.count_response(Key::Kafka(ApiKey::Produce), begun, &codes);
     outcomes
 }
 

@@ -178,8 +178,8 @@ mod tests {
         partitions.iter().map(batch).collect()
     }
 
-    /// Answers the next round, in which one node leads every partition, and returns what the one after it sends.
-    fn answer(progress: &mut Progress<'_>, outcomes: Vec<Outcome>) -> Vec<usize> {
+    /// Responds to the next round, in which one node leads every partition, and returns what the one after it sends.
+    fn respond(progress: &mut Progress<'_>, outcomes: Vec<Outcome>) -> Vec<usize> {
         let call = progress.plan(|_| Some(1)).remove(&1).unwrap();
         assert_eq!(call.batches.len(), outcomes.len());
         progress.record(&call, outcomes);
@@ -195,8 +195,8 @@ mod tests {
         let batches = batches(&[0, 0, 0, 0, 1, 1], 1);
         let mut progress = Progress::new(&batches);
         let first = vec![Ok(0), invalid, moved(), Err(Failure::skipped()), lost, moved()];
-        assert_eq!(answer(&mut progress, first), [2, 3]);
-        assert!(answer(&mut progress, vec![Ok(1), Ok(2)]).is_empty());
+        assert_eq!(respond(&mut progress, first), [2, 3]);
+        assert!(respond(&mut progress, vec![Ok(1), Ok(2)]).is_empty());
         let outcomes = progress.finish(&ApiError::unavailable("unsent")).into_iter();
         let statuses: Vec<_> = outcomes.map(|o| o.map_err(|f| f.error.status().as_u16())).collect();
         assert_eq!(statuses, [Ok(0), Err(422), Ok(1), Ok(2), Err(504), Err(503)]);
@@ -206,7 +206,7 @@ mod tests {
     fn a_call_is_bounded_and_the_rest_follows_in_order() {
         let batches = batches(&[0, 0, 0, 1], CALL_BYTES / 2);
         let mut progress = Progress::new(&batches);
-        assert_eq!(answer(&mut progress, vec![Ok(0), Ok(1)]), [2, 3]);
+        assert_eq!(respond(&mut progress, vec![Ok(0), Ok(1)]), [2, 3]);
         assert!(progress.plan(|_| None).is_empty() && !progress.is_done());
     }
 }

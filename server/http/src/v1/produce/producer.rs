@@ -193,8 +193,8 @@ impl Producer {
         let mut response = Response::new(if bytes <= SMALL_BYTES {
             Body::from(json)
         } else {
-            let room = broker.answers.reserve(bytes).await;
-            body::spilling(Arc::clone(broker), json.into(), room)
+            let reserved = broker.response_memory.reserve(bytes).await;
+            body::spilling(Arc::clone(broker), json.into(), reserved)
         });
         let headers = response.headers_mut();
         headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(content_type));

@@ -124,8 +124,8 @@ impl Pauses {
 
     fn key(&self, kind: Kind, scope: Scope) -> (Kind, Scope) {
         let own = (kind, scope);
-        let has_room = self.0.len() < SCOPES_MAX || self.0.contains_key(&own);
-        if has_room { own } else { (kind, Scope::default()) }
+        let has_capacity = self.0.len() < SCOPES_MAX || self.0.contains_key(&own);
+        if has_capacity { own } else { (kind, Scope::default()) }
     }
 }
 

@@ -94,14 +94,14 @@ struct Matches {
 }
 
 impl Matches {
-    fn has_room(&self) -> bool {
+    fn has_capacity(&self) -> bool {
         self.bytes < ROUND_BYTES && (self.records.len() as u64) < self.count_max
     }
 }
 
 impl Sink for Matches {
     fn admits(&mut self, _: i32, _: i64, _: i64) -> bool {
-        self.has_room()
+        self.has_capacity()
     }
 
     fn push(&mut self, record: Rendered) {
@@ -218,7 +218,7 @@ async fn scan(
         let left = usize::try_from(budget.bytes.saturating_sub(bytes)).unwrap_or(usize::MAX);
         let left = left.min(burst.saturating_sub(fetched_bytes));
         // A step that only fetched schemas does not count: the next round would fetch them again.
-        if has_moved && (left == 0 || !matches.has_room() || work.took() >= ROUND_TIME) {
+        if has_moved && (left == 0 || !matches.has_capacity() || work.took() >= ROUND_TIME) {
             work.rest(0, Duration::ZERO, || f64::MAX).await;
             pace::wait_for_appends(&broker.engine).await;
             break;

@@ -180,8 +180,8 @@ pub(super) async fn respond<T: Serialize>(
     let mut response = Response::new(if length < SMALL_BYTES {
         Body::from(json)
     } else {
-        let room = broker.answers.reserve(length).await;
-        spilling(Arc::clone(broker), Bytes::from(json), room)
+        let reserved = broker.response_memory.reserve(length).await;
+        spilling(Arc::clone(broker), Bytes::from(json), reserved)
     });
     let headers = response.headers_mut();
     headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
