@@ -78,7 +78,7 @@ pub struct Packed {
 }
 
 impl Staged {
-    /// Reserves room for `records` whose fields take `bytes`. The time limit starts now.
+    /// Reserves space for `records` whose fields take `bytes`. The time limit starts now.
     pub fn with_capacity(records: usize, bytes: usize) -> Self {
         let deadline = Instant::now() + ENCODE_TIME_MAX;
         Self { bytes: Vec::with_capacity(bytes), entries: Vec::with_capacity(records), deadline }
