@@ -18,8 +18,8 @@ use super::topic_status::LinkedHosts;
 use jangbu_backup::Backups;
 use jangbu_base::protocol::codes::ErrorCodes;
 use jangbu_base::protocol::{Key, layouts};
-use jangbu_base::resources::answers::Reserved;
 use jangbu_base::resources::quotas;
+use jangbu_base::resources::responses::Reserved;
 use jangbu_base::security::principal::Caller;
 use jangbu_broker::Broker;
 use jangbu_broker::access::Access;
@@ -28,10 +28,10 @@ use jangbu_links::Links;
 use jangbu_produce::order::ProduceOrder;
 use jangbu_wire::messages::Field;
 
-/// What most answers fit into.
+/// What most responses fit into.
 const SMALL_BODY_BYTES: usize = 128;
 
-/// Why a request ends its connection: it cannot be answered, not even with an error.
+/// Why a request ends its connection: it cannot get a response, not even with an error.
 #[derive(Debug, thiserror::Error)]
 pub enum Refused {
     #[error("cannot decode the request header: {0}")]
@@ -41,7 +41,7 @@ pub enum Refused {
     #[error("cannot decode {key:?} request version {version}: {reason}")]
     Body { key: Key, version: i16, reason: String },
     #[error("cannot encode {key:?} response version {version}: {reason}")]
-    Answer { key: Key, version: i16, reason: String },
+    Unencodable { key: Key, version: i16, reason: String },
 }
 
 /// How a request frame is encoded.
@@ -110,16 +110,16 @@ pub struct Response {
     format: Option<(Key, i16)>,
     /// The error codes in it, to be counted.
     errors: Vec<i16>,
-    /// The room that its records take until they are written.
-    room: Reserved,
+    /// The memory that its records take until they are written.
+    reserved: Reserved,
     /// For how long the connection is not read once this is written.
     pause: Duration,
     /// Instead of being written it ends the connection.
     hangs_up: bool,
 }
 
-/// A handler's answer.
-pub enum Answer {
+/// When a handler responds.
+pub enum Responding {
     /// The response, or none where the client expects none (acks=0).
     Now(Option<Response>),
     /// The request is taken in; the response comes when this resolves. The next one of the same API does not wait for that.
@@ -128,9 +128,9 @@ pub enum Answer {
 }
 
 impl Response {
-    /// What is to be written, and the room that it takes until then.
+    /// What is to be written, and the memory that it takes until then.
     pub(crate) fn into_parts(self) -> (VecDeque<Bytes>, Reserved) {
-        (self.chunks, self.room)
+        (self.chunks, self.reserved)
     }
 
     /// The size of its frame.
@@ -138,16 +138,16 @@ impl Response {
         self.chunks.iter().map(Bytes::len).sum()
     }
 
-    /// The same, holding `room` until it is written.
+    /// The same, holding `reserved` until it is written.
     #[must_use]
-    pub(crate) fn holding(self, room: Reserved) -> Self {
-        Self { room, ..self }
+    pub(crate) fn holding(self, reserved: Reserved) -> Self {
+        Self { reserved, ..self }
     }
 
     /// No response, where the client expects none, after which its connection rests.
     pub(crate) fn silent(pause: Duration) -> Self {
-        let (chunks, errors, room) = (VecDeque::new(), Vec::new(), Reserved::default());
-        Self { chunks, format: None, errors, room, pause, hangs_up: false }
+        let (chunks, errors, reserved) = (VecDeque::new(), Vec::new(), Reserved::default());
+        Self { chunks, format: None, errors, reserved, pause, hangs_up: false }
     }
 
     /// A SASL token after SaslHandshake version 0: a frame without a response header.
@@ -312,13 +312,13 @@ impl Call {
         &self.services.coordinators.transactions
     }
 
-    /// Whether its answer waits for other members of a group, who may need the room of this request for theirs. What of it is kept then has
-    /// room of its own ([`jangbu_coordinator::groups::Kept`]).
+    /// Whether its response waits for other members of a group, who may need the memory of this request for theirs. What of it is kept then has
+    /// memory of its own ([`jangbu_coordinator::groups::Kept`]).
     pub(crate) fn waits_for_members(&self) -> bool {
         matches!(self.key, Key::Kafka(ApiKey::JoinGroup | ApiKey::SyncGroup))
     }
 
-    /// Whether it may take long to be answered although nothing is wrong.
+    /// Whether it may take long to get a response although nothing is wrong.
     pub(crate) fn may_wait(&self) -> bool {
         matches!(self.key, Key::Kafka(ApiKey::Fetch | ApiKey::ShareFetch) | Key::Diagnose)
             || self.waits_for_members()
@@ -355,13 +355,13 @@ impl Call {
     /// Responds with a message of `jangbu_wire::messages`.
     ///
     /// # Errors
-    /// [`Refused::Answer`].
-    pub(crate) fn answer_message(
+    /// [`Refused::Unencodable`].
+    pub(crate) fn respond_message(
         &self,
         body: &(impl Field + ErrorCodes),
-    ) -> Result<Answer, Refused> {
+    ) -> Result<Responding, Refused> {
         let response = self.respond_raw([body.encode(self.version).into()], self.version)?;
-        Ok(Answer::Now(Some(response.with_errors_of(body))))
+        Ok(Responding::Now(Some(response.with_errors_of(body))))
     }
 
     /// The error for a body that does not decode.
@@ -377,7 +377,7 @@ impl Call {
     /// A response in this request's version.
     ///
     /// # Errors
-    /// [`Refused::Answer`].
+    /// [`Refused::Unencodable`].
     pub(crate) fn respond(
         &self,
         body: &(impl Encodable + ErrorCodes),
@@ -385,11 +385,11 @@ impl Call {
         self.respond_as(body, self.version)
     }
 
-    /// A response in another version than the request's: what ApiVersions answers to a version it does
+    /// A response in another version than the request's: that of ApiVersions to a version it does
     /// not know (KIP-511).
     ///
     /// # Errors
-    /// [`Refused::Answer`].
+    /// [`Refused::Unencodable`].
     pub(crate) fn respond_as(
         &self,
         body: &(impl Encodable + ErrorCodes),
@@ -407,7 +407,7 @@ impl Call {
     /// records; [`Response::with_errors_of`] adds what of it is counted.
     ///
     /// # Errors
-    /// [`Refused::Answer`].
+    /// [`Refused::Unencodable`].
     pub(crate) fn respond_raw(
         &self,
         body: impl IntoIterator<Item = Bytes>,
@@ -434,16 +434,19 @@ impl Call {
         let length = i32::try_from(length).map_err(|e| self.unencodable(e))?;
         head[..4].copy_from_slice(&length.to_be_bytes());
         chunks.push_front(head.freeze());
-        let (errors, room) = (Vec::new(), Reserved::default());
+        let (errors, reserved) = (Vec::new(), Reserved::default());
         let format = Some((self.key, version));
-        Ok(Response { chunks, format, errors, room, pause: Duration::ZERO, hangs_up: false })
+        Ok(Response { chunks, format, errors, reserved, pause: Duration::ZERO, hangs_up: false })
     }
 
     pub(crate) fn unencodable(&self, reason: impl ToString) -> Refused {
-        Refused::Answer { key: self.key, version: self.version, reason: reason.to_string() }
+        Refused::Unencodable { key: self.key, version: self.version, reason: reason.to_string() }
     }
 
-    pub(super) fn answer(&self, body: &(impl Encodable + ErrorCodes)) -> Result<Answer, Refused> {
-        self.respond(body).map(|response| Answer::Now(Some(response)))
+    pub(super) fn respond_now(
+        &self,
+        body: &(impl Encodable + ErrorCodes),
+    ) -> Result<Responding, Refused> {
+        self.respond(body).map(|response| Responding::Now(Some(response)))
     }
 }

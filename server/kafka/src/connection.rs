@@ -1,12 +1,12 @@
-//! One client connection: requests in, answers out, in order.
+//! One client connection: requests in, responses out, in order.
 //!
 //! Invariants:
-//! - Answers leave in the order of their requests.
+//! - Responses leave in the order of their requests.
 //! - Produce requests overlap each other, and so do commits of offsets (they share syncs); any other request waits until those
-//!   before it are answered, as on a Kafka broker.
-//! - What a connection has taken in and not answered is bounded by [`PIPELINE_MAX`] and, over all
+//!   before it have their responses, as on a Kafka broker.
+//! - What a connection has taken in and not responded to is bounded by [`PIPELINE_MAX`] and, over all
 //!   connections, by the admission of bytes; beyond it the socket is not read.
-//! - A connection whose client has taken more than its quota is not read until it is due; what was taken in is answered.
+//! - A connection whose client has taken more than its quota is not read until it is due; what was taken in gets a response.
 //! - Requests that were taken in complete and release their memory whether or not the client reads the responses.
 //!
 //! Not here: TLS and SASL (`accept.rs`), slow senders (`input.rs`) and readers (`output.rs`), batch order across errors (`order.rs`),
@@ -37,7 +37,7 @@ use tokio::sync::OwnedSemaphorePermit;
 use tokio_util::sync::CancellationToken;
 
 use crate::Services;
-use crate::call::{Answer, Call, Refused, Response};
+use crate::call::{Call, Refused, Responding, Response};
 use crate::dispatch;
 use crate::origin::Origin;
 pub(crate) use accept::serve;
@@ -57,7 +57,7 @@ use quick_ack::QuickAck;
 
 /// Requests of one connection that are on their way at the same time.
 const PIPELINE_MAX: usize = 64;
-/// For so long what was taken in is answered before the node closes a connection.
+/// How long pending requests may take before the node closes a connection.
 const FINISH_MAX: Duration = Duration::from_secs(3);
 /// How long a client has to read its last responses and close its side.
 const LINGER_MAX: Duration = Duration::from_secs(1);
@@ -170,9 +170,9 @@ impl Connection {
             self.review_fences();
             let Responses { pending, output, rests_until: rests, .. } = &self.responses;
             let (rests, is_busy) = (*rests, !self.responses.is_empty());
-            let room = pending.len() < PIPELINE_MAX && output.is_empty() && rests.is_none();
+            let can_read = pending.len() < PIPELINE_MAX && output.is_empty() && rests.is_none();
             // Requests that were read together are submitted together.
-            if room
+            if can_read
                 && self.last == Some(PRODUCE)
                 && let Some(bytes) = self.frames.buffered_length()
             {
@@ -182,13 +182,13 @@ impl Connection {
                 asked = Instant::now();
                 continue;
             }
-            let fenced = self.fenced_until.filter(|_| room && !is_busy);
+            let fenced = self.fenced_until.filter(|_| can_read && !is_busy);
             tokio::select! {
                 biased;
                 step = self.responses.step(&self.broker), if is_busy => step?,
                 () = &mut sent_away => return self.finish().await,
                 () = rest_until(rests), if rests.is_some() => self.responses.rests_until = None,
-                length = self.frames.next_length(), if room => match length {
+                length = self.frames.next_length(), if can_read => match length {
                     Ok(Some(bytes)) => match self.take(bytes, clients).await? {
                         ControlFlow::Continue(()) => asked = Instant::now(),
                         ControlFlow::Break(()) => return Ok(()),
@@ -236,13 +236,13 @@ impl Connection {
         idle.checked_sub(asked.elapsed()).filter(|left| !left.is_zero())
     }
 
-    /// Answers what was taken in, as far as that is possible soon: what waits for nodes that are not heard may wait for
+    /// Responds to what was taken in, as far as that is possible soon: what waits for nodes that are not heard may wait for
     /// long.
     async fn finish(&mut self) -> Result<(), Error> {
         tokio::time::timeout(FINISH_MAX, self.close()).await.unwrap_or(Ok(()))
     }
 
-    /// Answers what was taken in and ends the connection. Closing a socket with unread requests would reset it, and a
+    /// Responds to what was taken in and ends the connection. Closing a socket with unread requests would reset it, and a
     /// producer that loses its last acknowledgements that way sends duplicates.
     async fn close(&mut self) -> Result<(), Error> {
         self.responses.drain(&self.broker).await?;
@@ -253,7 +253,7 @@ impl Connection {
         Ok(())
     }
 
-    /// Takes one request of `bytes` in and begins to answer it. There may be nobody left who would read the answer.
+    /// Takes one request of `bytes` in and begins to respond to it. There may be nobody left who would read the response.
     async fn take(
         &mut self,
         bytes: usize,
@@ -298,11 +298,11 @@ impl Connection {
         let permit = permit.filter(|_| !call.waits_for_members());
         let metered = Metered::new(&broker, &call);
         let mut ticket = Ticket { key, begun, metered, spent: Duration::ZERO, permit };
-        let Some(answer) = self.answer(call, &mut ticket).await? else {
+        let Some(responding) = self.run_handler(call, &mut ticket).await? else {
             return Ok(ControlFlow::Break(()));
         };
-        match answer? {
-            Answer::Now(response) => {
+        match responding? {
+            Responding::Now(response) => {
                 let completed = ticket.complete(&broker, response);
                 self.responses.complete(&broker).await?;
                 self.responses.push(completed);
@@ -312,7 +312,7 @@ impl Connection {
                 };
                 flushed?;
             }
-            Answer::Later(response) => {
+            Responding::Later(response) => {
                 self.responses.pending.push(ticket, response);
                 if is_acknowledged {
                     // What the ACK has released joins this request before the engine wakes.
@@ -330,12 +330,12 @@ impl Connection {
     }
 
     /// Runs the handler, and adds its time to `ticket`. `None` when the client has gone or its login was revoked, which is
-    /// looked at where the answer may wait.
-    async fn answer(
+    /// looked at where the response may wait.
+    async fn run_handler(
         &mut self,
         call: Call,
         ticket: &mut Ticket,
-    ) -> Result<Option<Result<Answer, Refused>>, Error> {
+    ) -> Result<Option<Result<Responding, Refused>>, Error> {
         fail::fail_point!("kafka-request-before");
         let may_wait = call.may_wait();
         // Other members wait for the records of a share session that has lost its connection.
@@ -344,23 +344,23 @@ impl Connection {
         let mut handling = poll_fn(|context| {
             ticket.metered.add_time(&mut ticket.spent, || handler.as_mut().poll(context))
         });
-        if !may_wait && let Some(answer) = poll_immediate(&mut handling).await {
-            return Ok(Some(answer));
+        if !may_wait && let Some(responding) = poll_immediate(&mut handling).await {
+            return Ok(Some(responding));
         }
-        let mut answering = pin!(async {
+        let mut running = pin!(async {
             tokio::select! {
                 biased;
-                answer = handling => Some(answer),
+                responding = handling => Some(responding),
                 () = self.frames.lost(grace), if may_wait => None,
                 () = self.ending.revoked.cancelled(), if may_wait => None,
             }
         });
-        let answered = self.responses.beside(&self.broker, answering.as_mut()).await;
-        if answered.is_err() {
+        let outcome = self.responses.beside(&self.broker, running.as_mut()).await;
+        if outcome.is_err() {
             // What is begun is not left half way: others may wait behind it.
-            self.responses.abandon_beside(&self.broker, answering).await;
+            self.responses.abandon_beside(&self.broker, running).await;
         }
-        answered
+        outcome
     }
 }
 
@@ -434,14 +434,14 @@ impl Responses {
         Ok(())
     }
 
-    /// Answers what was taken in.
+    /// Responds to what was taken in.
     async fn drain(&mut self, broker: &Broker) -> Result<(), Error> {
         self.complete(broker).await?;
         self.output.flush(broker).await
     }
 }
 
-/// For so long a client may ask nothing, or take nothing of an answer.
+/// For so long a client may ask nothing, or take nothing of a response.
 fn idle_max(broker: &Broker) -> Duration {
     Duration::from_millis(broker.config.connection_idle_ms)
 }

@@ -1,6 +1,6 @@
-//! The one table of what this node answers: API key, versions, authorization rule, handler.
+//! The one table of what this node serves: API key, versions, authorization rule, handler.
 //!
-//! ApiVersions' answer and `docs/reference/generated/api-versions.md` are made from it. To add an API: a file in
+//! ApiVersions' response and `docs/reference/generated/api-versions.md` are made from it. To add an API: a file in
 //! `handlers`, a line in [`APIS`], a run of `scripts/kafka-messages`, a test.
 
 use std::future::ready;
@@ -13,7 +13,7 @@ use kafka_protocol::messages::api_versions_response::ApiVersion;
 use kafka_protocol::protocol::Decodable;
 
 use super::access::Rule;
-use super::call::{Answer, Call, Format, Refused};
+use super::call::{Call, Format, Refused, Responding};
 use super::handlers;
 use jangbu_base::protocol::Key;
 use jangbu_base::security::acl::Operation::{
@@ -21,11 +21,11 @@ use jangbu_base::security::acl::Operation::{
 };
 use jangbu_broker::Broker;
 
-/// One API this node answers.
+/// One API this node serves.
 #[derive(Debug)]
 pub struct Api {
     pub key: Key,
-    /// The versions whose requests are answered.
+    /// The versions whose requests are served.
     pub min: i16,
     pub max: i16,
     /// The smallest version that ApiVersions tells; see `handlers::produce` for the one difference.
@@ -34,10 +34,10 @@ pub struct Api {
     handler: Handler,
 }
 
-type Handler = fn(Arc<Broker>, Call, Rule) -> BoxFuture<'static, Result<Answer, Refused>>;
+type Handler = fn(Arc<Broker>, Call, Rule) -> BoxFuture<'static, Result<Responding, Refused>>;
 
 /// One line of the table: key, versions, [`Rule`] and handler. A handler takes and gives kafka-protocol's types; a `raw` one
-/// takes the call and makes its answer itself. A number after the versions is the smallest one advertised.
+/// takes the call and makes its response itself. A number after the versions is the smallest one advertised.
 macro_rules! api {
     (own $key:ident, $min:literal ..= $max:literal, $($rest:tt)+) => {
         api!(@row Key::$key, $min, $max, $min, $($rest)+)
@@ -80,7 +80,7 @@ macro_rules! handler {
             Box::pin(async move {
                 let request = take_request(&mut call)?;
                 let response = $handler(&broker, &call, request).await;
-                call.answer(&response)
+                call.respond_now(&response)
             })
         }
     };
@@ -92,7 +92,7 @@ macro_rules! handler {
                     Ok(request) => $handler(&broker, &call, request).await,
                     Err(denied) => denied,
                 };
-                call.answer(&response)
+                call.respond_now(&response)
             })
         }
     };
@@ -105,7 +105,7 @@ fn take_request<T: Decodable>(call: &mut Call) -> Result<T, Refused> {
     Ok(request)
 }
 
-/// What this node answers, by API key.
+/// What this node serves, by API key.
 pub static APIS: &[Api] = &[
     api!(Produce, 3..=13, advertised 0, Handler("Write on each topic and on the transactional id")
         => raw handlers::produce::begin),
@@ -240,7 +240,7 @@ pub(super) fn format_of(frame: &[u8]) -> Result<Format, Refused> {
     let Some(key) = Key::find(raw_key) else { return Err(unsupported) };
     let Some(api) = find(key) else { return Err(unsupported) };
     let supported = (api.min..=api.max).contains(&version);
-    // A client may ask for any version of ApiVersions and learns from the answer which to use.
+    // A client may ask for any version of ApiVersions and learns from the response which to use.
     let header_version = match (key, supported) {
         (Key::Kafka(ApiKey::ApiVersions), false) => key.request_header_version(api.max),
         (_, true) => key.request_header_version(version),
@@ -268,7 +268,7 @@ fn advertised(broker: &Broker) -> Vec<ApiVersion> {
     APIS.iter().filter(is_shown).map(entry).collect()
 }
 
-async fn api_versions(broker: Arc<Broker>, call: Call) -> Result<Answer, Refused> {
+async fn api_versions(broker: Arc<Broker>, call: Call) -> Result<Responding, Refused> {
     handlers::api_versions::handle(&broker, &call, advertised(&broker))
 }
 
@@ -276,11 +276,11 @@ fn find(key: Key) -> Option<&'static Api> {
     APIS.iter().find(|api| api.key == key)
 }
 
-/// Begins to answer a request.
+/// Begins to respond to a request.
 ///
 /// # Errors
 /// [`Refused`] ends the connection.
-pub fn begin(broker: &Arc<Broker>, call: Call) -> BoxFuture<'static, Result<Answer, Refused>> {
+pub fn begin(broker: &Arc<Broker>, call: Call) -> BoxFuture<'static, Result<Responding, Refused>> {
     let Some(api) = find(call.key) else {
         let refused = Refused::Unsupported { key: call.key.number(), version: call.version };
         return Box::pin(ready(Err(refused)));
@@ -312,7 +312,7 @@ mod tests {
     }
 
     #[test]
-    fn every_request_that_is_answered_has_a_layout() {
+    fn every_supported_request_has_a_layout() {
         // The bodies of jangbu's own APIs are messages of another kind.
         for api in APIS.iter().filter(|api| api.key.number() < 10_000) {
             for version in api.min..=api.max {

@@ -44,7 +44,7 @@ pub(crate) async fn serve(
     authenticated: impl FnOnce() + Send,
     close: CancellationToken,
 ) {
-    // Answers are written whole; waiting to fill a segment would only delay them.
+    // Responses are written whole; waiting to fill a segment would only delay them.
     if let Err(error) = stream.set_nodelay(true) {
         jangbu_log::debug!(%peer, %error, "failed to set TCP_NODELAY");
     }

@@ -23,7 +23,7 @@ use kafka_protocol::protocol::StrBytes;
 use tokio::time::sleep;
 
 use super::{Connection, Error};
-use crate::call::{Answer, Call, Response};
+use crate::call::{Call, Responding, Response};
 use crate::dispatch;
 use jangbu_base::protocol::Key;
 use jangbu_base::protocol::frame::{self, FRAME_BYTES_MIN};
@@ -274,15 +274,15 @@ impl Connection {
     async fn respond_as_usual(&mut self, call: Call) -> Result<(), Error> {
         let (key, received) = (call.key, Instant::now());
         let response = match dispatch::begin(&self.broker, call).await? {
-            Answer::Now(response) => response,
-            Answer::Later(response) => response.await,
+            Responding::Now(response) => response,
+            Responding::Later(response) => response.await,
         };
         let Some(response) = response else { return Ok(()) };
         self.send(key, received, response).await
     }
 
     async fn send(&mut self, key: Key, received: Instant, response: Response) -> Result<(), Error> {
-        self.broker.metrics.answered(key, received, response.error_codes());
+        self.broker.metrics.count_response(key, received, response.error_codes());
         self.responses.output.push(response, None);
         self.responses.drain(&self.broker).await
     }

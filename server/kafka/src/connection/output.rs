@@ -1,6 +1,6 @@
 //! The responses of one connection on their way into its socket.
 //!
-//! A large response holds response memory (`answers.rs`) while it is written. If its client reads slowly and others wait
+//! A large response holds response memory (`responses.rs`) while it is written. If its client reads slowly and others wait
 //! for that memory, the unsent part moves to the spill file and is sent from there.
 //!
 //! Invariants:
@@ -22,7 +22,7 @@ use super::{Error, idle_max};
 use crate::call::Response;
 use jangbu_base::protocol::frame::advance;
 use jangbu_base::resources::admission::{SMALL_FRAME_BYTES, shrunk};
-use jangbu_base::resources::answers::Reserved;
+use jangbu_base::resources::responses::Reserved;
 use jangbu_base::resources::spill::Extent;
 use jangbu_base::security::stream::WriteHalf;
 use jangbu_broker::Broker;
@@ -64,8 +64,8 @@ enum Outgoing {
 
 struct Large {
     chunks: VecDeque<Bytes>,
-    room: Reserved,
-    /// Request memory, which accounts for the response until it has `room`.
+    reserved: Reserved,
+    /// Request memory, which accounts for the response until it has `reserved`.
     permit: Option<OwnedSemaphorePermit>,
     /// Since when it is being written.
     begun: Option<Instant>,
@@ -87,7 +87,7 @@ impl Output {
     /// Queues a response. `permit` is the memory of its request, of which no more is kept than the response needs.
     pub(super) fn push(&mut self, response: Response, permit: Option<OwnedSemaphorePermit>) {
         self.hangs_up |= response.hangs_up();
-        let (chunks, room) = response.into_parts();
+        let (chunks, reserved) = response.into_parts();
         if self.hangs_up || chunks.is_empty() {
             return;
         }
@@ -95,9 +95,9 @@ impl Output {
             self.socket.active = Instant::now();
         }
         let bytes: usize = chunks.iter().map(Bytes::len).sum();
-        if room.is_some() || bytes > SMALL_FRAME_BYTES {
+        if reserved.is_some() || bytes > SMALL_FRAME_BYTES {
             let permit = permit.map(|permit| shrunk(permit, bytes));
-            let large = Large { chunks, room, permit, begun: None, watched: None };
+            let large = Large { chunks, reserved, permit, begun: None, watched: None };
             self.queue.push_back(Outgoing::Large(large));
         } else if let Some(Outgoing::Small(small)) = self.queue.back_mut() {
             small.extend(chunks);
@@ -147,8 +147,8 @@ impl Large {
         broker: &Broker,
         socket: &mut Socket,
     ) -> Result<Option<Outgoing>, Error> {
-        if !self.room.is_some() {
-            self.room = broker.answers.reserve(self.bytes()).await;
+        if !self.reserved.is_some() {
+            self.reserved = broker.response_memory.reserve(self.bytes()).await;
             socket.active = Instant::now();
         }
         self.permit = None;
@@ -157,7 +157,7 @@ impl Large {
             let watched = self.watched;
             let pressure = async {
                 match watched {
-                    None => broker.answers.demand().overdue(begun).await,
+                    None => broker.response_memory.demand().overdue(begun).await,
                     Some((due, _)) => sleep_until(due.into()).await,
                 }
             };
@@ -181,7 +181,7 @@ impl Large {
 
     /// Spills what is unsent. If that fails, a client that hardly reads loses its connection at a later call.
     async fn release(&mut self, broker: &Broker) -> Result<Option<Outgoing>, Error> {
-        if broker.answers.is_wanted() {
+        if broker.response_memory.is_wanted() {
             match self.spill(broker).await {
                 Ok(spilled) => return Ok(Some(spilled)),
                 Err(error) => jangbu_log::debug!(%error, "failed to spill a response to disk"),

@@ -16,7 +16,7 @@ use crate::call::Response;
 use jangbu_base::protocol::Key;
 use jangbu_broker::Broker;
 
-/// What is counted and released when a request is answered.
+/// What is counted and released when a request gets a response.
 pub(super) struct Ticket {
     pub(super) key: Key,
     pub(super) begun: Instant,
@@ -30,7 +30,7 @@ impl Ticket {
     pub(super) fn complete(self, broker: &Broker, response: Option<Response>) -> Completed {
         let response = self.metered.charge(response, self.spent);
         let codes = response.as_ref().map_or(&[][..], Response::error_codes);
-        broker.metrics.answered(self.key, self.begun, codes);
+        broker.metrics.count_response(self.key, self.begun, codes);
         (response, self.permit)
     }
 }

@@ -25,11 +25,11 @@ pub(crate) async fn handle(
                 .with_entity_type(part.entity_type)
                 .with_entity_name(part.entity_name)
         };
-        let answer = response::EntryData::default()
+        let entry_response = response::EntryData::default()
             .with_entity(entry.entity.into_iter().map(part).collect());
         entries.push(match altered {
-            Ok(()) => answer.with_error_message(None),
-            Err(refusal) => answer
+            Ok(()) => entry_response.with_error_message(None),
+            Err(refusal) => entry_response
                 .with_error_code(refusal.code.code())
                 .with_error_message(Some(StrBytes::from_string(refusal.message))),
         });

@@ -5,7 +5,7 @@ use kafka_protocol::messages::alter_configs_request::AlterConfigsResource;
 use kafka_protocol::messages::alter_configs_response::AlterConfigsResourceResponse;
 use kafka_protocol::messages::{AlterConfigsRequest, AlterConfigsResponse};
 
-use super::config_resources::{answer, change_all};
+use super::config_resources::{change_all, code_and_message};
 use crate::call::Call;
 use jangbu_base::config::kafka::Change;
 use jangbu_broker::Broker;
@@ -19,7 +19,7 @@ pub(crate) async fn handle(
     let wishes: Vec<Wish<'_>> = request.resources.iter().map(wish).collect();
     let results = change_all(broker, call, &wishes, request.validate_only).await;
     let responses = request.resources.iter().zip(results).map(|(resource, result)| {
-        let (code, message) = answer(result);
+        let (code, message) = code_and_message(result);
         AlterConfigsResourceResponse::default()
             .with_error_code(code)
             .with_error_message(message)

@@ -1,6 +1,6 @@
 //! AlterPartitionReassignments (45), versions 0 and 1: moves partitions to other brokers (KIP-455).
 //!
-//! The answer means that the moves are under way; ListPartitionReassignments tells when they are done. Null
+//! The response means that the moves are under way; ListPartitionReassignments tells when they are done. Null
 //! replicas turn a move back.
 
 use std::collections::BTreeSet;

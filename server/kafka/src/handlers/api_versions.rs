@@ -1,6 +1,6 @@
-//! ApiVersions (18), versions 0 to 5: what this node answers, straight from the dispatch table, and its features.
+//! ApiVersions (18), versions 0 to 5: what this node serves, straight from the dispatch table, and its features.
 //!
-//! A version that is not known is answered in version 0 with error 35 and the full list, so that the
+//! A version that is not known gets a response in version 0 with error 35 and the full list, so that the
 //! client can choose again (KIP-511). The response header is always version 0.
 
 use kafka_protocol::ResponseError;
@@ -11,7 +11,7 @@ use kafka_protocol::messages::api_versions_response::{
 
 use super::features::{Feature, features};
 use super::groups::text;
-use crate::call::{Answer, Call, Refused};
+use crate::call::{Call, Refused, Responding};
 use jangbu_broker::Broker;
 use jangbu_wire::messages::ApiVersionsRequest;
 
@@ -28,14 +28,14 @@ pub(crate) fn handle(
     broker: &Broker,
     call: &Call,
     keys: Vec<ApiVersion>,
-) -> Result<Answer, Refused> {
+) -> Result<Responding, Refused> {
     let version = call.version.min(VERSION_IDS - 1);
     let request = match call.version {
         ..VERSION_FEATURES => ApiVersionsRequest::default(),
         _ => call.decode_message()?,
     };
     let response = response(broker, call, &request, keys);
-    call.respond_as(&response, version).map(|response| Answer::Now(Some(response)))
+    call.respond_as(&response, version).map(|response| Responding::Now(Some(response)))
 }
 
 fn response(
@@ -105,13 +105,13 @@ fn is_named(request: &ApiVersionsRequest) -> bool {
     allowed(&request.client_software_name) && allowed(&request.client_software_version)
 }
 
-/// The answer to a version of ApiVersions that is not known.
+/// The response to a version of ApiVersions that is not known.
 ///
 /// # Errors
-/// [`Refused::Answer`].
-pub(crate) fn unsupported(call: &Call, keys: Vec<ApiVersion>) -> Result<Answer, Refused> {
+/// [`Refused::Unencodable`].
+pub(crate) fn unsupported(call: &Call, keys: Vec<ApiVersion>) -> Result<Responding, Refused> {
     let response = ApiVersionsResponse::default()
         .with_error_code(ResponseError::UnsupportedVersion.code())
         .with_api_keys(keys);
-    call.respond_as(&response, 0).map(|response| Answer::Now(Some(response)))
+    call.respond_as(&response, 0).map(|response| Responding::Now(Some(response)))
 }

@@ -38,8 +38,8 @@ pub(super) async fn change_all(
     results
 }
 
-/// Error code and message of one resource's answer.
-pub(super) fn answer(result: Result<(), Refusal>) -> (i16, Option<StrBytes>) {
+/// Error code and message of one resource's response.
+pub(super) fn code_and_message(result: Result<(), Refusal>) -> (i16, Option<StrBytes>) {
     match result {
         Ok(()) => (0, None),
         Err(refusal) => (refusal.code.code(), Some(StrBytes::from_string(refusal.message))),

@@ -127,7 +127,7 @@ fn check(
         _ => {}
     }
     let names = request.subscribed_topic_names.iter().flatten();
-    // A quarter of a record, which leaves room for the assignment of these topics.
+    // A quarter of a record, which leaves space for the assignment of these topics.
     let bytes_max = call.groups().record_bytes_max() / 4;
     if names.map(|name| name.len() + 2).sum::<usize>() > bytes_max {
         return invalid(&format!(

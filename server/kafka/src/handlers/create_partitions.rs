@@ -1,5 +1,5 @@
-//! CreatePartitions (37), versions 0 to 3: more partitions for a topic (KIP-195). Every topic is
-//! answered. Needs Alter on the topic.
+//! CreatePartitions (37), versions 0 to 3: more partitions for a topic (KIP-195). Every topic gets
+//! a result. Needs Alter on the topic.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use kafka_protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse
 use kafka_protocol::protocol::StrBytes;
 
 use super::topics::each_once;
-use crate::call::{Answer, Call, Refused};
+use crate::call::{Call, Refused, Responding};
 use jangbu_broker::Broker;
 use jangbu_broker::topics::growth::{Growth, add_partitions};
 use jangbu_broker::topics::quota::MutationQuota;
@@ -19,7 +19,7 @@ use jangbu_broker::topics::{self, Refusal};
 /// The first version with THROTTLING_QUOTA_EXCEEDED.
 const VERSION_STRICT_QUOTA: i16 = 3;
 
-pub(crate) async fn handle(broker: Arc<Broker>, call: Call) -> Result<Answer, Refused> {
+pub(crate) async fn handle(broker: Arc<Broker>, call: Call) -> Result<Responding, Refused> {
     let request: CreatePartitionsRequest = call.decode()?;
     let mut quota =
         MutationQuota::new(&broker, call.quota_client(), call.version >= VERSION_STRICT_QUOTA);
@@ -48,7 +48,7 @@ pub(crate) async fn handle(broker: Arc<Broker>, call: Call) -> Result<Answer, Re
         });
     }
     let response = call.respond(&CreatePartitionsResponse::default().with_results(results))?;
-    Ok(Answer::Now(Some(response.resting(quota.pause()))))
+    Ok(Responding::Now(Some(response.resting(quota.pause()))))
 }
 
 fn growth(asked: &CreatePartitionsTopic) -> Growth<'_> {

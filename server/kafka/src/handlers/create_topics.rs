@@ -17,7 +17,7 @@ use kafka_protocol::messages::{CreateTopicsRequest, CreateTopicsResponse};
 use kafka_protocol::protocol::StrBytes;
 
 use super::topics::each_once;
-use crate::call::{Answer, Call, Refused};
+use crate::call::{Call, Refused, Responding};
 use jangbu_base::config::kafka::{self as configs, Ask};
 use jangbu_base::protocol::extra_versions::topics::{
     CreateVersion, decode_create_request as decode_legacy, encode_create_response as encode_legacy,
@@ -32,11 +32,11 @@ use jangbu_broker::topics::{self, Refusal, factor};
 /// The first version with THROTTLING_QUOTA_EXCEEDED.
 const VERSION_STRICT_QUOTA: i16 = 6;
 
-/// Decodes, creates and answers.
+/// Decodes, creates and responds.
 ///
 /// # Errors
 /// [`Refused`] when the request does not decode.
-pub(crate) async fn handle(broker: Arc<Broker>, call: Call) -> Result<Answer, Refused> {
+pub(crate) async fn handle(broker: Arc<Broker>, call: Call) -> Result<Responding, Refused> {
     let legacy = match call.version {
         0 => Some(CreateVersion::V0),
         1 => Some(CreateVersion::V1),
@@ -59,7 +59,7 @@ pub(crate) async fn handle(broker: Arc<Broker>, call: Call) -> Result<Answer, Re
         }
         None => call.respond(&response)?,
     };
-    Ok(Answer::Now(Some(response.resting(quota.pause()))))
+    Ok(Responding::Now(Some(response.resting(quota.pause()))))
 }
 
 async fn create_all(
@@ -89,7 +89,8 @@ async fn create_all(
     let created = done.iter().filter_map(|(_, result)| result.as_ref().ok());
     let ids = created.map(|created| created.id).filter(|id| !id.is_nil());
     join_all(ids.map(|id| topics::wait_until_ready(broker, id))).await;
-    let results = done.into_iter().map(|(topic, result)| answer(broker, access, topic, result));
+    let results =
+        done.into_iter().map(|(topic, result)| topic_response(broker, access, topic, result));
     CreateTopicsResponse::default().with_topics(results.collect())
 }
 
@@ -116,7 +117,7 @@ fn spec(topic: &CreatableTopic) -> Spec<'_> {
     }
 }
 
-fn answer(
+fn topic_response(
     broker: &Broker,
     access: &Access,
     topic: CreatableTopic,

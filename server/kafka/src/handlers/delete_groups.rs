@@ -9,7 +9,7 @@ use kafka_protocol::protocol::Decodable;
 
 use super::groups::code;
 use super::topics::each_once;
-use crate::call::{Answer, Call, Refused};
+use crate::call::{Call, Refused, Responding};
 use jangbu_broker::Broker;
 use jangbu_coordinator::groups::DEAD_LETTERS_WAIT;
 use jangbu_wire::messages;
@@ -19,7 +19,7 @@ const VERSION_MESSAGE: i16 = 3;
 
 /// # Errors
 /// [`Refused`] when the request does not decode.
-pub(crate) async fn handle(_broker: Arc<Broker>, call: Call) -> Result<Answer, Refused> {
+pub(crate) async fn handle(_broker: Arc<Broker>, call: Call) -> Result<Responding, Refused> {
     let version = call.version.min(VERSION_MESSAGE - 1);
     let request = call.decode_by(|body| DeleteGroupsRequest::decode(body, version))?;
     let mut deleted = Vec::with_capacity(request.groups_names.len());
@@ -31,7 +31,7 @@ pub(crate) async fn handle(_broker: Arc<Broker>, call: Call) -> Result<Answer, R
         let results = deleted.into_iter().map(|(group, result)| {
             DeletableGroupResult::default().with_error_code(code(result)).with_group_id(group)
         });
-        return call.answer(&DeleteGroupsResponse::default().with_results(results.collect()));
+        return call.respond_now(&DeleteGroupsResponse::default().with_results(results.collect()));
     }
     let results = deleted.into_iter().map(|(group, result)| messages::DeletableGroupResult {
         group_id: group.to_string(),
@@ -41,7 +41,7 @@ pub(crate) async fn handle(_broker: Arc<Broker>, call: Call) -> Result<Answer, R
             .and_then(|code| explain(&call, &group, code))
             .map(str::to_owned),
     });
-    call.answer_message(&messages::DeleteGroupsResponse {
+    call.respond_message(&messages::DeleteGroupsResponse {
         throttle_time_ms: 0,
         results: results.collect(),
     })

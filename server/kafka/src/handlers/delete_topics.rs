@@ -13,7 +13,7 @@ use kafka_protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse, TopicN
 use kafka_protocol::protocol::StrBytes;
 
 use super::topics::each_once;
-use crate::call::{Answer, Call, Refused};
+use crate::call::{Call, Refused, Responding};
 use jangbu_base::protocol::extra_versions::topics::{
     decode_delete_request_v0 as decode_legacy, encode_delete_response_v0 as encode_legacy,
 };
@@ -27,11 +27,11 @@ use jangbu_broker::topics::{Refusal, catch_up};
 /// The first version with THROTTLING_QUOTA_EXCEEDED.
 const VERSION_STRICT_QUOTA: i16 = 5;
 
-/// Decodes, deletes and answers.
+/// Decodes, deletes and responds.
 ///
 /// # Errors
 /// [`Refused`] when the request does not decode.
-pub(crate) async fn handle(broker: Arc<Broker>, call: Call) -> Result<Answer, Refused> {
+pub(crate) async fn handle(broker: Arc<Broker>, call: Call) -> Result<Responding, Refused> {
     let request = match call.version {
         0 => decode_legacy(&mut call.body.clone()).map_err(|e| call.malformed(e))?,
         _ => call.decode()?,
@@ -47,7 +47,7 @@ pub(crate) async fn handle(broker: Arc<Broker>, call: Call) -> Result<Answer, Re
         }
         _ => call.respond(&response)?,
     };
-    Ok(Answer::Now(Some(response.resting(quota.pause()))))
+    Ok(Responding::Now(Some(response.resting(quota.pause()))))
 }
 
 async fn delete_all(

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use prost::Message;
 
-use crate::call::{Answer, Call, Refused};
+use crate::call::{Call, Refused, Responding};
 use jangbu_base::protocol::proto::health::Snapshot;
 use jangbu_base::security::acl::{Operation, Resource};
 use jangbu_broker::Broker;
@@ -21,12 +21,12 @@ const SMALL_BYTES: usize = 16 << 10;
 /// Surveys the cluster.
 ///
 /// # Errors
-/// [`Refused::Answer`].
-pub(crate) async fn handle(broker: Arc<Broker>, call: Call) -> Result<Answer, Refused> {
+/// [`Refused::Unencodable`].
+pub(crate) async fn handle(broker: Arc<Broker>, call: Call) -> Result<Responding, Refused> {
     if let Err(denied) = call.access().check(Operation::Describe, Resource::Cluster) {
         let body =
             Snapshot { error_code: denied.code().into(), ..Snapshot::default() }.encode_to_vec();
-        return Ok(Answer::Now(Some(call.respond_raw([body.into()], call.version)?)));
+        return Ok(Responding::Now(Some(call.respond_raw([body.into()], call.version)?)));
     }
     let _turn = broker.surveys.turns.acquire().await;
     let observer = Observer {
@@ -41,8 +41,8 @@ pub(crate) async fn handle(broker: Arc<Broker>, call: Call) -> Result<Answer, Re
     let bytes = body.len();
     let response = call.respond_raw([body.into()], call.version)?;
     if bytes < SMALL_BYTES {
-        return Ok(Answer::Now(Some(response)));
+        return Ok(Responding::Now(Some(response)));
     }
-    let room = broker.answers.reserve(bytes).await;
-    Ok(Answer::Now(Some(response.holding(room))))
+    let reserved = broker.response_memory.reserve(bytes).await;
+    Ok(Responding::Now(Some(response.holding(reserved))))
 }

@@ -77,7 +77,7 @@ fn partition(broker: &Broker, version: i16, state: &QuorumState) -> PartitionDat
     let leader_end = leader.map_or(0, |member| member.end);
     let now = now_ms();
     let replica = |member: &Member| {
-        let answered = member.answered_ms.map(|ago| now.saturating_sub_unsigned(ago));
+        let responded_at = member.answered_ms.map(|ago| now.saturating_sub_unsigned(ago));
         let level = member.end == leader_end;
         let known = ReplicaState::default()
             .with_replica_id(member.broker.into())
@@ -85,8 +85,8 @@ fn partition(broker: &Broker, version: i16, state: &QuorumState) -> PartitionDat
         let known = match version {
             0 => known,
             _ => known
-                .with_last_fetch_timestamp(answered.unwrap_or(UNKNOWN))
-                .with_last_caught_up_timestamp(answered.filter(|_| level).unwrap_or(UNKNOWN)),
+                .with_last_fetch_timestamp(responded_at.unwrap_or(UNKNOWN))
+                .with_last_caught_up_timestamp(responded_at.filter(|_| level).unwrap_or(UNKNOWN)),
         };
         if version >= 2 {
             known.with_replica_directory_id(directory(broker, member))

@@ -24,7 +24,7 @@ use kafka_protocol::protocol::Decodable;
 
 use super::groups::{code, text};
 use super::topics::each_once;
-use crate::call::{Answer, Call, Refused};
+use crate::call::{Call, Refused, Responding};
 use jangbu_base::protocol::extra_versions::share::encode_offsets_v1;
 use jangbu_base::security::acl::{Operation, Resource};
 use jangbu_broker::Broker;
@@ -36,7 +36,7 @@ const UNKNOWN: i64 = -1;
 
 /// # Errors
 /// [`Refused`] when the request does not decode.
-pub(crate) async fn handle(broker: Arc<Broker>, call: Call) -> Result<Answer, Refused> {
+pub(crate) async fn handle(broker: Arc<Broker>, call: Call) -> Result<Responding, Refused> {
     let request = call.decode_by(|body| DescribeShareGroupOffsetsRequest::decode(body, 0))?;
     let wants_parked = request.unknown_tagged_fields.contains_key(&PARKED_TAG);
     // Repeating a group must multiply neither the work nor a response with all its partitions.
@@ -66,12 +66,12 @@ pub(crate) async fn handle(broker: Arc<Broker>, call: Call) -> Result<Answer, Re
     }
     let response = DescribeShareGroupOffsetsResponse::default().with_groups(groups);
     if call.version == 0 {
-        return call.answer(&response);
+        return call.respond_now(&response);
     }
     let mut body = BytesMut::new();
     encode_offsets_v1(&response, &lags, &mut body).map_err(|error| call.malformed(error))?;
     let encoded = call.respond_raw([body.freeze()], call.version)?;
-    Ok(Answer::Now(Some(encoded.with_errors_of(&response))))
+    Ok(Responding::Now(Some(encoded.with_errors_of(&response))))
 }
 
 async fn look_up(call: &Call, group: &str) -> Result<Vec<Backlog>, ResponseError> {

@@ -19,7 +19,7 @@ use jangbu_broker::Broker;
 use jangbu_broker::topics::is_valid_name;
 use jangbu_controller::Topic;
 
-/// Partitions in one answer at most, as Kafka's `max.request.partition.size.limit`.
+/// Partitions in one response at most, as Kafka's `max.request.partition.size.limit`.
 const PARTITIONS_MAX: i32 = 2000;
 
 pub(crate) async fn handle(

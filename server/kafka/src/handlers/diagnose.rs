@@ -9,14 +9,14 @@ use jangbu_broker::{Broker, load, tables};
 use jangbu_diagnostics::{Failure, Request, Response};
 use serde::Serialize;
 
-use crate::call::{Answer, Call, Refused};
+use crate::call::{Call, Refused, Responding};
 
 /// Holds the longest group id.
 const REQUEST_BYTES_MAX: usize = 256 << 10;
 
 /// # Errors
 /// [`Refused`] if the body is malformed.
-pub(crate) async fn handle(broker: Arc<Broker>, call: Call) -> Result<Answer, Refused> {
+pub(crate) async fn handle(broker: Arc<Broker>, call: Call) -> Result<Responding, Refused> {
     if call.body.len() > REQUEST_BYTES_MAX {
         return Err(call.malformed("the request is too large"));
     }
@@ -30,7 +30,7 @@ pub(crate) async fn handle(broker: Arc<Broker>, call: Call) -> Result<Answer, Re
         Request::Tables => encode(Ok(tables::report(&broker, access))),
     };
     let body = body.map_err(|error| call.unencodable(error))?;
-    Ok(Answer::Now(Some(call.respond_raw([body.into()], call.version)?)))
+    Ok(Responding::Now(Some(call.respond_raw([body.into()], call.version)?)))
 }
 
 fn encode<T: Serialize>(result: Result<T, Refusal>) -> serde_json::Result<Vec<u8>> {

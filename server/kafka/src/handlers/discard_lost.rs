@@ -13,7 +13,7 @@ use jangbu_engine::{Fault, Offset, PartitionId};
 use kafka_protocol::ResponseError;
 use prost::Message;
 
-use crate::call::{Answer, Call, Refused};
+use crate::call::{Call, Refused, Responding};
 use jangbu_base::platform::spawn_blocking;
 use jangbu_base::protocol::proto::health::{DiscardRequest, DiscardResponse};
 use jangbu_base::security::acl::{Operation, Resource};
@@ -29,7 +29,7 @@ type Failure = (ResponseError, String);
 
 /// # Errors
 /// [`Refused`] if the body is malformed.
-pub(crate) async fn handle(broker: Arc<Broker>, call: Call) -> Result<Answer, Refused> {
+pub(crate) async fn handle(broker: Arc<Broker>, call: Call) -> Result<Responding, Refused> {
     let request =
         DiscardRequest::decode(call.body.clone()).map_err(|error| call.malformed(error))?;
     let (code, error_message) = match call.access().check(Operation::Alter, Resource::Cluster) {
@@ -45,7 +45,7 @@ pub(crate) async fn handle(broker: Arc<Broker>, call: Call) -> Result<Answer, Re
         },
     };
     let body = DiscardResponse { error_code: code.into(), error_message }.encode_to_vec();
-    Ok(Answer::Now(Some(call.respond_raw([body.into()], call.version)?)))
+    Ok(Responding::Now(Some(call.respond_raw([body.into()], call.version)?)))
 }
 
 async fn discard(broker: &Broker, request: &DiscardRequest) -> Result<(), Failure> {

@@ -143,8 +143,8 @@ async fn elect_preferred(
         return Err(not_needed());
     }
     loop {
-        let answer = prefer(broker, placed, leader()).await;
-        if answer == Preference::Given || leader() == Some(preferred) {
+        let preference = prefer(broker, placed, leader()).await;
+        if preference == Preference::Given || leader() == Some(preferred) {
             return Ok(());
         }
         if Instant::now() + PAUSE >= deadline || !broker.controller.image().lives(preferred) {
@@ -162,8 +162,8 @@ async fn prefer(broker: &Broker, placed: &TopicPartition, leader: Option<i32>) -
         return leadership::prefer(broker, placed.group).await;
     }
     let request = Request::Prefer(Prefer { group: placed.group.0 });
-    let answer = broker.peers.forward(leader, request, TIMEOUT).await;
-    match answer {
+    let response = broker.peers.forward(leader, request, TIMEOUT).await;
+    match response {
         Ok(Response::Preferred(preferred)) => preferred.result(),
         Ok(_) => Preference::NotLeader,
         Err(error) => {

@@ -1,7 +1,7 @@
 //! Fetch (1), versions 4 to 18: whole batches from many partitions, waiting for more if there are few.
 //!
 //! Invariants:
-//! - An error in any partition answers at once.
+//! - An error in any partition completes the fetch at once.
 //! - While its quota is overdrawn, a client gets offsets and errors but no records.
 //! - A wake-up that ends the wait inspects and reads only the partitions that have records. The others report their offsets from
 //!   when the wait began.
@@ -29,7 +29,7 @@ use tokio::time::Instant;
 use super::fetch_quota::FetchQuota;
 use super::leaders::Leaders;
 use super::metadata::rack;
-use crate::call::{Answer, Call, Refused};
+use crate::call::{Call, Refused, Responding};
 use encode::{Body, Row};
 use jangbu_base::security::acl::Operation;
 use jangbu_broker::Broker;
@@ -44,11 +44,11 @@ use source::{Notice, Source};
 /// A fetch that has nothing to return because of a repair or a remote read waits this long even if its `max_wait_ms` is shorter.
 const REPAIR_WAIT: Duration = Duration::from_millis(500);
 
-/// Decodes, reads, waits if need be, and answers.
+/// Decodes, reads, waits if need be, and responds.
 ///
 /// # Errors
 /// [`Refused`] when the request does not decode.
-pub(crate) async fn handle(broker: Arc<Broker>, call: Call) -> Result<Answer, Refused> {
+pub(crate) async fn handle(broker: Arc<Broker>, call: Call) -> Result<Responding, Refused> {
     let mut request: FetchRequest = call.decode()?;
     let quota = FetchQuota::of(&broker, &call);
     request.max_bytes = quota.limit(request.max_bytes);
@@ -98,13 +98,13 @@ pub(crate) async fn handle(broker: Arc<Broker>, call: Call) -> Result<Answer, Re
     let endpoints = if read.failed { tell_leaders(&broker, &call, &mut rows) } else { Vec::new() };
     let lists_aborted = Isolation::of(request.isolation_level) == Isolation::ReadCommitted;
     let body = Body { version: call.version, session, lists_aborted, rows, endpoints };
-    let chunks = body.encode(read.records).map_err(|reason| Refused::Answer {
+    let chunks = body.encode(read.records).map_err(|reason| Refused::Unencodable {
         key: call.key,
         version: call.version,
         reason: reason.to_string(),
     })?;
     let response = call.respond_raw(chunks, call.version)?.with_errors_of(&body);
-    Ok(Answer::Now(Some(response.holding(read.room).resting(pause))))
+    Ok(Responding::Now(Some(response.holding(read.reserved).resting(pause))))
 }
 
 fn outcome<'a>(source: &Source<'a>, has_records: bool) -> Outcome<'a> {
@@ -187,9 +187,9 @@ fn tell_leaders(broker: &Broker, call: &Call, rows: &mut [Row<'_>]) -> Vec<NodeE
     leaders.brokers(broker, &call.origin.listener).into_iter().map(endpoint).collect()
 }
 
-fn refuse(call: &Call, code: i16) -> Result<Answer, Refused> {
+fn refuse(call: &Call, code: i16) -> Result<Responding, Refused> {
     let response = call.respond(&FetchResponse::default().with_error_code(code))?;
-    Ok(Answer::Now(Some(response)))
+    Ok(Responding::Now(Some(response)))
 }
 
 async fn inspect_and_read(
@@ -211,7 +211,7 @@ async fn read_or_wait(
     let wait = Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0));
     let begun = Instant::now();
     let is_blocked = |read: &Read| read.is_repairing && read.bytes == 0;
-    // Whole batches fill half of what there is room for at least, unless one is larger than that.
+    // Whole batches fill half of what there is space for at least, unless one is larger than that.
     let enough = usize::try_from(request.min_bytes).unwrap_or(0);
     let done = |read: &Read| {
         let has_enough = read.worth >= enough.min(read.bytes_max.div_ceil(2));

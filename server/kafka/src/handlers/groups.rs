@@ -29,7 +29,7 @@ pub(super) fn code(result: Result<(), ResponseError>) -> i16 {
     result.err().map_or(0, |code| code.code())
 }
 
-/// A string of an answer.
+/// A string of a response.
 pub(super) fn text(text: impl Into<String>) -> StrBytes {
     StrBytes::from_string(text.into())
 }

@@ -1,4 +1,4 @@
-//! JoinGroup (11), versions 0 to 9: answered when the group's rebalance has gathered its members.
+//! JoinGroup (11), versions 0 to 9: responds when the group's rebalance has gathered its members.
 //!
 //! Version 4 gives somebody new an id first (KIP-394), version 5 brings static members (KIP-345), version 9 tells a leader
 //! that it has nothing to assign (KIP-814).
@@ -35,7 +35,7 @@ pub(crate) async fn handle(
 ) -> JoinGroupResponse {
     let member_id = request.member_id.to_string();
     let joined = join(broker, call, request).await;
-    answer(call.version, joined.unwrap_or_else(|code| Joined::refused(&member_id, code)))
+    build_response(call.version, joined.unwrap_or_else(|code| Joined::refused(&member_id, code)))
 }
 
 async fn join(
@@ -116,7 +116,7 @@ fn is_moderate(request: &JoinGroupRequest) -> bool {
         && request.member_id.len() <= NAME_BYTES_MAX + 37
 }
 
-fn answer(version: i16, joined: Joined) -> JoinGroupResponse {
+fn build_response(version: i16, joined: Joined) -> JoinGroupResponse {
     let member = |member: jangbu_coordinator::groups::effects::JoinedMember| {
         JoinGroupResponseMember::default()
             .with_member_id(text(member.id))

@@ -21,8 +21,8 @@ pub(crate) async fn handle(
         VERSION_BATCH.. => request.members,
         _ => vec![MemberIdentity::default().with_member_id(request.member_id)],
     };
-    let answers = match leave(call, request.group_id.as_str(), &members) {
-        Ok(answers) => answers,
+    let results = match leave(call, request.group_id.as_str(), &members) {
+        Ok(results) => results,
         // Kafka tells this of each member.
         Err(ResponseError::UnknownMemberId) => {
             members.iter().map(|_| Err(ResponseError::UnknownMemberId)).collect()
@@ -30,17 +30,17 @@ pub(crate) async fn handle(
         Err(refused) => return LeaveGroupResponse::default().with_error_code(refused.code()),
     };
     if call.version < VERSION_BATCH {
-        let alone = answers.into_iter().next().unwrap_or(Ok(()));
+        let alone = results.into_iter().next().unwrap_or(Ok(()));
         return LeaveGroupResponse::default().with_error_code(code(alone));
     }
-    let answer = |(member, answer): (MemberIdentity, Result<(), ResponseError>)| {
+    let member_response = |(member, result): (MemberIdentity, Result<(), ResponseError>)| {
         MemberResponse::default()
             .with_member_id(member.member_id)
             .with_group_instance_id(member.group_instance_id)
-            .with_error_code(code(answer))
+            .with_error_code(code(result))
     };
     LeaveGroupResponse::default()
-        .with_members(members.into_iter().zip(answers).map(answer).collect())
+        .with_members(members.into_iter().zip(results).map(member_response).collect())
 }
 
 fn leave(

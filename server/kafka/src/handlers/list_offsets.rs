@@ -2,7 +2,7 @@
 //!
 //! Timestamps below zero stand for positions: -1 latest, -2 earliest, -3 the record with the largest
 //! timestamp (KIP-734), -4 earliest local (KIP-405), -5 latest tiered, -6 earliest not yet uploaded
-//! (KIP-1023). Latest is linearizable: a deposed leader does not answer it.
+//! (KIP-1023). Latest is linearizable: a deposed leader does not return it.
 //!
 //! With `read_committed`, latest is the last stable offset, and a record found at or beyond it counts as not found.
 
@@ -18,7 +18,7 @@ use kafka_protocol::messages::list_offsets_response::{
 use kafka_protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
 
 use super::topics::{each_once, named_twice};
-use crate::call::{Answer, Call, Refused};
+use crate::call::{Call, Refused, Responding};
 use jangbu_base::protocol::extra_versions::list_offsets::{
     self as codec, PartitionV0, Segment, TopicV0,
 };
@@ -40,36 +40,40 @@ const VERSION_EPOCHS: i16 = 4;
 /// From this version on, the latest offset comes with the gaps, in a tagged field that other clients ignore.
 const VERSION_TAGS: i16 = 6;
 
-/// Decodes, looks up and answers.
+/// Decodes, looks up and responds.
 ///
 /// # Errors
 /// [`Refused`] when the request does not decode.
-pub(crate) async fn handle(broker: Arc<Broker>, call: Call) -> Result<Answer, Refused> {
+pub(crate) async fn handle(broker: Arc<Broker>, call: Call) -> Result<Responding, Refused> {
     let mut body = BytesMut::new();
     let response = match call.version {
         0 => {
             let request =
                 codec::decode_request_v0(&mut call.body.clone()).map_err(|e| call.malformed(e))?;
-            let topics = answer_v0(&broker, call.access(), request).await;
+            let topics = respond_v0(&broker, call.access(), request).await;
             codec::encode_response_v0(&topics, &mut body).map_err(|e| call.malformed(e))?;
             call.respond_raw([body.freeze()], 0)?.with_errors_of(&topics)
         }
         11 => {
             let request =
                 codec::decode_request_v11(&mut call.body.clone()).map_err(|e| call.malformed(e))?;
-            let response = answer(&broker, &call, request).await;
+            let response = build_response(&broker, &call, request).await;
             codec::encode_response_v11(&response, &mut body).map_err(|e| call.malformed(e))?;
             call.respond_raw([body.freeze()], 11)?.with_errors_of(&response)
         }
         _ => {
-            let response = answer(&broker, &call, call.decode()?).await;
+            let response = build_response(&broker, &call, call.decode()?).await;
             call.respond(&response)?
         }
     };
-    Ok(Answer::Now(Some(response)))
+    Ok(Responding::Now(Some(response)))
 }
 
-async fn answer(broker: &Broker, call: &Call, request: ListOffsetsRequest) -> ListOffsetsResponse {
+async fn build_response(
+    broker: &Broker,
+    call: &Call,
+    request: ListOffsetsRequest,
+) -> ListOffsetsResponse {
     let twice = named_twice(request.topics.iter().flat_map(|topic| {
         topic.partitions.iter().map(|partition| (topic.name.clone(), partition.partition_index))
     }));
@@ -79,15 +83,15 @@ async fn answer(broker: &Broker, call: &Call, request: ListOffsetsRequest) -> Li
         let topic = broker.authorized_topic(call.access(), Operation::Describe, &asked.name);
         let (found, name, twice) = (topic.as_deref().map_err(|code| *code), &asked.name, &twice);
         let distinct = each_once(asked.partitions, |partition| partition.partition_index);
-        let answers = distinct.into_iter().map(|(partition, _)| async move {
+        let responses = distinct.into_iter().map(|(partition, _)| async move {
             let index = partition.partition_index;
             if twice.contains(&(name.clone(), index)) {
                 nothing_at(index).with_error_code(ResponseError::InvalidRequest.code())
             } else {
-                answer_partition(broker, call.version, isolation, found, partition).await
+                partition_response(broker, call.version, isolation, found, partition).await
             }
         });
-        let partitions = stream::iter(answers).buffered(TOGETHER_MAX).collect().await;
+        let partitions = stream::iter(responses).buffered(TOGETHER_MAX).collect().await;
         topics.push(
             ListOffsetsTopicResponse::default().with_name(asked.name).with_partitions(partitions),
         );
@@ -119,7 +123,7 @@ fn nothing_at(index: i32) -> ListOffsetsPartitionResponse {
         .with_leader_epoch(-1)
 }
 
-async fn answer_partition(
+async fn partition_response(
     broker: &Broker,
     version: i16,
     isolation: Isolation,
@@ -171,22 +175,22 @@ fn smallest_version(timestamp: i64) -> Option<i16> {
     }
 }
 
-async fn answer_v0(broker: &Broker, access: &Access, request: codec::RequestV0) -> Vec<TopicV0> {
+async fn respond_v0(broker: &Broker, access: &Access, request: codec::RequestV0) -> Vec<TopicV0> {
     let mut topics = Vec::with_capacity(request.request.topics.len());
     for (asked, limits) in request.request.topics.into_iter().zip(request.max_num_offsets) {
         let topic = broker.authorized_topic(access, Operation::Describe, &asked.name);
         let found = topic.as_deref().map_err(|code| *code);
-        let answers = asked.partitions.into_iter().zip(limits);
-        let answers = answers.map(|(partition, limit)| async move {
-            answer_partition_v0(broker, found, &partition, limit).await
+        let responses = asked.partitions.into_iter().zip(limits);
+        let responses = responses.map(|(partition, limit)| async move {
+            partition_response_v0(broker, found, &partition, limit).await
         });
-        let partitions = stream::iter(answers).buffered(TOGETHER_MAX).collect().await;
+        let partitions = stream::iter(responses).buffered(TOGETHER_MAX).collect().await;
         topics.push(TopicV0 { name: asked.name, partitions });
     }
     topics
 }
 
-async fn answer_partition_v0(
+async fn partition_response_v0(
     broker: &Broker,
     topic: Result<&Topic, ResponseError>,
     asked: &ListOffsetsPartition,

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use prost::Message;
 
-use crate::call::{Answer, Call, Refused};
+use crate::call::{Call, Refused, Responding};
 use jangbu_base::protocol::proto::admin::{BackupRequest, BackupResponse};
 use jangbu_broker::Broker;
 
@@ -15,7 +15,7 @@ const REQUEST_BYTES_MAX: usize = 64 << 10;
 
 /// # Errors
 /// [`Refused`] if the body is malformed.
-pub(crate) async fn handle(_: Arc<Broker>, call: Call) -> Result<Answer, Refused> {
+pub(crate) async fn handle(_: Arc<Broker>, call: Call) -> Result<Responding, Refused> {
     if call.body.len() > REQUEST_BYTES_MAX {
         return Err(call.malformed("the request is too large"));
     }
@@ -27,5 +27,5 @@ pub(crate) async fn handle(_: Arc<Broker>, call: Call) -> Result<Answer, Refused
         error_message: Some(refusal.message).filter(|message| !message.is_empty()),
         ..BackupResponse::default()
     });
-    Ok(Answer::Now(Some(call.respond_raw([response.encode_to_vec().into()], call.version)?)))
+    Ok(Responding::Now(Some(call.respond_raw([response.encode_to_vec().into()], call.version)?)))
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use kafka_protocol::ResponseError;
 use prost::Message;
 
-use crate::call::{Answer, Call, Refused};
+use crate::call::{Call, Refused, Responding};
 use jangbu_base::platform::spawn_blocking;
 use jangbu_base::protocol::proto::health::{ConflictRequest, ConflictResponse};
 use jangbu_base::security::acl::{Operation, Resource};
@@ -15,7 +15,7 @@ type Failure = (i16, Option<String>);
 
 /// # Errors
 /// [`Refused`] if the body is malformed.
-pub(crate) async fn handle(broker: Arc<Broker>, call: Call) -> Result<Answer, Refused> {
+pub(crate) async fn handle(broker: Arc<Broker>, call: Call) -> Result<Responding, Refused> {
     let request =
         ConflictRequest::decode(call.body.clone()).map_err(|error| call.malformed(error))?;
     let response = match serve(broker, &call, request).await {
@@ -24,7 +24,7 @@ pub(crate) async fn handle(broker: Arc<Broker>, call: Call) -> Result<Answer, Re
             ConflictResponse { error_code: code.into(), error_message, batches: Vec::new() }
         }
     };
-    Ok(Answer::Now(Some(call.respond_raw([response.encode_to_vec().into()], call.version)?)))
+    Ok(Responding::Now(Some(call.respond_raw([response.encode_to_vec().into()], call.version)?)))
 }
 
 async fn serve(

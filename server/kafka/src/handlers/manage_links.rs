@@ -6,13 +6,13 @@ use std::sync::Arc;
 
 use prost::Message;
 
-use crate::call::{Answer, Call, Refused};
+use crate::call::{Call, Refused, Responding};
 use jangbu_base::protocol::proto::links::Response;
 use jangbu_broker::Broker;
 
 /// # Errors
 /// [`Refused`] if the body is malformed.
-pub(crate) async fn handle(_: Arc<Broker>, call: Call) -> Result<Answer, Refused> {
+pub(crate) async fn handle(_: Arc<Broker>, call: Call) -> Result<Responding, Refused> {
     let request =
         jangbu_links::decode_request(&call.body).map_err(|error| call.malformed(error))?;
     let response = call.links().manage(call.access(), request).await;
@@ -21,5 +21,5 @@ pub(crate) async fn handle(_: Arc<Broker>, call: Call) -> Result<Answer, Refused
         error_message: Some(refusal.message).filter(|message| !message.is_empty()),
         ..Response::default()
     });
-    Ok(Answer::Now(Some(call.respond_raw([response.encode_to_vec().into()], call.version)?)))
+    Ok(Responding::Now(Some(call.respond_raw([response.encode_to_vec().into()], call.version)?)))
 }

@@ -164,7 +164,7 @@ fn broker_entry(broker: &jangbu_controller::Broker) -> MetadataResponseBroker {
         .with_rack(rack(broker))
 }
 
-/// The topic that was asked for, or what is answered instead.
+/// The topic that was asked for, or what is returned instead.
 async fn find(
     broker: &Broker,
     call: &Call,

@@ -1,7 +1,7 @@
-//! OffsetCommit (8), versions 1 to 10: how far a group has read, answered once it is stored on a majority.
+//! OffsetCommit (8), versions 1 to 10: how far a group has read, acknowledged once it is stored on a majority.
 //!
 //! A partition that cannot be committed is refused by itself; who may commit is asked of the whole request. The commits of a
-//! connection reach the log in their order, but one does not wait for the answer to the one before: they share syncs.
+//! connection reach the log in their order, but one does not wait for the response to the one before: they share syncs.
 //!
 //! Needs Read on the group and on each topic.
 
@@ -20,7 +20,7 @@ use tokio::sync::oneshot;
 use uuid::Uuid;
 
 use super::groups::{caller, code, stored};
-use crate::call::{Answer, Call, Refused, Response};
+use crate::call::{Call, Refused, Responding, Response};
 use jangbu_base::protocol::extra_versions::offsets::{
     CommitV1, decode_commit_v1, decode_commit_v10, encode_commit_v10,
 };
@@ -38,11 +38,11 @@ const VERSION_TOPIC_IDS: i16 = 10;
 /// Offsets with their topics and partitions.
 type Offsets = Vec<(String, i32, Committed)>;
 
-/// Decodes and commits; the answer follows when that is stored.
+/// Decodes and commits; the response follows when that is stored.
 ///
 /// # Errors
 /// [`Refused`] when the request does not decode.
-pub(crate) async fn handle(broker: Arc<Broker>, call: Call) -> Result<Answer, Refused> {
+pub(crate) async fn handle(broker: Arc<Broker>, call: Call) -> Result<Responding, Refused> {
     let (request, timestamps) = match call.version {
         1 => {
             let CommitV1 { request, timestamps } = call.decode_by(decode_commit_v1)?;
@@ -54,17 +54,17 @@ pub(crate) async fn handle(broker: Arc<Broker>, call: Call) -> Result<Answer, Re
     if let Err(denied) = call.access().check(Operation::Read, Resource::Group(&request.group_id)) {
         let count = request.topics.iter().map(|topic| topic.partitions.len()).sum();
         let response = response(request, vec![None; count], Err(denied));
-        return Ok(Answer::Now(Some(encode(&call, &response)?)));
+        return Ok(Responding::Now(Some(encode(&call, &response)?)));
     }
     let (offsets, refused) = check_all(&broker, &call, &request, &timestamps);
     if offsets.is_empty() && refused.contains(&Some(ResponseError::TopicAuthorizationFailed)) {
         // Nothing is left to commit, and an empty commit would create the group.
-        return Ok(Answer::Now(Some(encode(&call, &response(request, refused, Ok(())))?)));
+        return Ok(Responding::Now(Some(encode(&call, &response(request, refused, Ok(())))?)));
     }
     let shard = call.groups().shard(request.group_id.as_str());
     let partitions = offsets.len();
     let waits = shard.clone().and_then(|shard| commit(&shard, &call, &request, offsets));
-    let answer = async move {
+    let responding = async move {
         let committed = async { stored(&broker, waits?).await }.await;
         let group = request.group_id.as_str();
         let is_memberless = request.generation_id_or_member_epoch < 0 && partitions > 0;
@@ -72,19 +72,19 @@ pub(crate) async fn handle(broker: Arc<Broker>, call: Call) -> Result<Answer, Re
             call.access().changed("reset_offsets", group, &format!("{partitions} partitions"));
         }
         let response = response(request, refused, committed);
-        // Encoding our own answer fails only on lengths that no request of bounded size leads to.
+        // Encoding our own response fails only on lengths that no request of bounded size leads to.
         encode(&call, &response).inspect_err(|error| jangbu_log::error!(%error)).ok()
     };
     // One connection must not fill the queue that many groups share.
     if shard.is_ok_and(|shard| shard.is_busy()) {
-        return Ok(Answer::Now(answer.await));
+        return Ok(Responding::Now(responding.await));
     }
-    Ok(Answer::Later(Box::pin(answer)))
+    Ok(Responding::Later(Box::pin(responding)))
 }
 
 fn encode(call: &Call, response: &OffsetCommitResponse) -> Result<Response, Refused> {
     match call.version {
-        // The answer of version 2 has the same bytes.
+        // The response of version 2 has the same bytes.
         1 => call.respond_as(response, 2),
         VERSION_TOPIC_IDS => {
             let mut body = BytesMut::new();

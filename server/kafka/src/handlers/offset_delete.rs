@@ -15,7 +15,7 @@ use crate::call::Call;
 use jangbu_base::security::acl::{Operation, Resource};
 use jangbu_broker::Broker;
 
-/// What each partition is answered, by topic and partition.
+/// The result for each partition, by topic and partition.
 type Verdicts = Vec<Vec<Result<(), ResponseError>>>;
 
 pub(crate) async fn handle(

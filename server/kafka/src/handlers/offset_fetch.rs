@@ -1,10 +1,10 @@
 //! OffsetFetch (9), versions 1 to 10: committed offsets, of several groups at a time from version 8 on.
 //!
-//! Version 10 has ids of topics instead of names: they become names here, and names ids again in the answer.
+//! Version 10 has ids of topics instead of names: they become names here, and names ids again in the response.
 //!
 //! Invariants:
-//! - What is answered covers every commit that any node has acknowledged before the request.
-//! - What was committed for a topic is no answer for a later one of the same name.
+//! - A response covers every commit that any node has acknowledged before the request.
+//! - What was committed for a topic is not returned for a later one of the same name.
 //! - With `require_stable`, a partition with a pending transactional offset gets `UNSTABLE_OFFSET_COMMIT` (KIP-447).
 //! - It needs Describe on the group and on each topic. A request for all offsets leaves out the other topics.
 
@@ -26,7 +26,7 @@ use uuid::Uuid;
 
 use super::groups::text;
 use super::topics::each_once;
-use crate::call::{Answer, Call, Refused};
+use crate::call::{Call, Refused, Responding};
 use jangbu_base::protocol::extra_versions::offsets::{decode_fetch_v10, encode_fetch_v10};
 use jangbu_base::security::acl::{Operation, Resource};
 use jangbu_broker::Broker;
@@ -56,11 +56,11 @@ struct Reader<'a> {
     require_stable: bool,
 }
 
-/// Decodes, looks up and answers.
+/// Decodes, looks up and responds.
 ///
 /// # Errors
 /// [`Refused`] when the request does not decode.
-pub(crate) async fn handle(broker: Arc<Broker>, call: Call) -> Result<Answer, Refused> {
+pub(crate) async fn handle(broker: Arc<Broker>, call: Call) -> Result<Responding, Refused> {
     let response = if call.version >= VERSION_TOPIC_IDS {
         let request = call.decode_by(decode_fetch_v10)?;
         let (mut groups, mut told) = (Vec::with_capacity(request.groups.len()), Told::new());
@@ -74,12 +74,16 @@ pub(crate) async fn handle(broker: Arc<Broker>, call: Call) -> Result<Answer, Re
         encode_fetch_v10(&response, &mut body).map_err(|e| call.malformed(e))?;
         call.respond_raw([body.freeze()], call.version)?.with_errors_of(&response)
     } else {
-        call.respond(&answer(&broker, &call, call.decode()?).await)?
+        call.respond(&build_response(&broker, &call, call.decode()?).await)?
     };
-    Ok(Answer::Now(Some(response)))
+    Ok(Responding::Now(Some(response)))
 }
 
-async fn answer(broker: &Broker, call: &Call, request: OffsetFetchRequest) -> OffsetFetchResponse {
+async fn build_response(
+    broker: &Broker,
+    call: &Call,
+    request: OffsetFetchRequest,
+) -> OffsetFetchResponse {
     if call.version >= VERSION_GROUPS {
         let (mut groups, mut told) = (Vec::with_capacity(request.groups.len()), Told::new());
         for ((_, asked), _) in each_once((0..).zip(request.groups), all_once) {
@@ -252,10 +256,10 @@ fn hide_denied(access: &Access, found: &mut Found, wants_all: bool) {
     }
 }
 
-/// Partitions of groups that an answer has already.
+/// Partitions of groups that a response has already.
 type Told = BTreeSet<(String, TopicName, i32)>;
 
-/// Each partition of a group once in an answer: what was committed for it may have far more bytes than its number.
+/// Each partition of a group once in a response: what was committed for it may have far more bytes than its number.
 fn once(
     group: &str,
     mut topics: Vec<(TopicName, Vec<i32>)>,

@@ -29,7 +29,7 @@ pub(crate) async fn handle(
             broker.authorized_topic(call.access(), Operation::Describe, &asked.topic)
         };
         let topic = topic.as_deref().map_err(|code| *code);
-        let partitions = asked.partitions.iter().map(|p| answer(broker, topic, p));
+        let partitions = asked.partitions.iter().map(|p| partition_response(broker, topic, p));
         OffsetForLeaderTopicResult::default()
             .with_topic(asked.topic.clone())
             .with_partitions(partitions.collect())
@@ -37,7 +37,7 @@ pub(crate) async fn handle(
     OffsetForLeaderEpochResponse::default().with_topics(topics.collect())
 }
 
-fn answer(
+fn partition_response(
     broker: &Broker,
     topic: Result<&Topic, ResponseError>,
     asked: &OffsetForLeaderPartition,

@@ -1,7 +1,7 @@
 //! Produce (0), versions 3 to 13: one batch per partition, each judged by itself.
 //!
 //! Two steps: [`begin`] checks the batches and proposes them, in the order of the connection's requests;
-//! the answer comes once all of them are durable on a majority. acks=1 waits as long as acks=all: nothing
+//! the response comes once all of them are durable on a majority. acks=1 waits as long as acks=all: nothing
 //! is acknowledged that a power cut could take back. As in Kafka, `timeout_ms` is for acks=all only.
 //!
 //! Validation and appending are in `server/produce/src/lib.rs`, transactions in `produce/verify.rs`.
@@ -27,7 +27,7 @@ use super::leaders::Leaders;
 use super::metadata::rack;
 use verify::{Producer, Verdicts};
 
-use crate::call::{Answer, Call, Refused, Response};
+use crate::call::{Call, Refused, Responding, Response};
 use jangbu_base::resources::quotas::{Kind, as_number};
 use jangbu_base::security::acl::{Operation, Resource};
 use jangbu_broker::Broker;
@@ -43,7 +43,7 @@ use jangbu_produce::{Destination, Proposed, Request};
 /// A topic is named by id from this version on (KIP-516).
 pub(crate) const VERSION_TOPIC_IDS: i16 = 13;
 
-/// How long an answer waits for its batches where the request sets no limit.
+/// How long a response waits for its batches where the request sets no limit.
 const WAIT_MAX: Duration = Duration::from_secs(30);
 
 /// What the response says about a committed batch.
@@ -60,11 +60,11 @@ struct Begun {
     outcomes: Vec<Result<Proposed, Rejection>>,
 }
 
-/// Checks and proposes every batch; the answer follows when they are durable.
+/// Checks and proposes every batch; the response follows when they are durable.
 ///
 /// # Errors
 /// [`Refused`] when the request does not decode.
-pub(crate) async fn begin(broker: Arc<Broker>, mut call: Call) -> Result<Answer, Refused> {
+pub(crate) async fn begin(broker: Arc<Broker>, mut call: Call) -> Result<Responding, Refused> {
     let request: ProduceRequest = call.decode()?;
     let acks = request.acks;
     let timeout = match u64::try_from(request.timeout_ms) {
@@ -86,21 +86,22 @@ pub(crate) async fn begin(broker: Arc<Broker>, mut call: Call) -> Result<Answer,
     let begun = propose(context, &call, request.topic_data, verdicts.as_ref()).await;
     // Batches that had to wait before they were proposed still get time to commit.
     let deadline = tokio::time::Instant::now() + timeout;
-    Ok(Answer::Later(Box::pin(async move {
+    Ok(Responding::Later(Box::pin(async move {
         let context = Context { broker: &broker, order: &order, acks, deadline };
         let response = finish(context, &call, begun).await;
         let pause = quotas.map_or(Duration::ZERO, |table| {
             broker.quotas.charge(&table, Kind::Produce, call.quota_client(), bytes)
         });
         if acks == 0 {
-            let mut answered = response.responses.iter().flat_map(|t| &t.partition_responses);
-            if answered.any(|partition| partition.error_code != 0) {
+            let mut partition_responses =
+                response.responses.iter().flat_map(|t| &t.partition_responses);
+            if partition_responses.any(|partition| partition.error_code != 0) {
                 // So that the client looks for the leader.
                 return Some(Response::hang_up().with_errors_of(&response));
             }
             return (!pause.is_zero()).then(|| Response::silent(pause));
         }
-        // Encoding our own answer fails only on lengths that no request of bounded size leads to.
+        // Encoding our own response fails only on lengths that no request of bounded size leads to.
         let encoded = call.respond(&response).inspect_err(|error| jangbu_log::error!(%error)).ok();
         encoded.map(|response| response.resting(pause))
     })))

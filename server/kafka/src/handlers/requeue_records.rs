@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use kafka_protocol::ResponseError;
 
-use crate::call::{Answer, Call, Refused};
+use crate::call::{Call, Refused, Responding};
 use jangbu_base::protocol::STRING_BYTES_MAX;
 use jangbu_base::security::acl::{Operation, Resource};
 use jangbu_broker::Broker;
@@ -16,16 +16,16 @@ use jangbu_wire::messages::{
     Field, REQUEUE_APPEND, REQUEUE_FORGET, RequeueRecordsRequest, RequeueRecordsResponse,
 };
 
-/// Room for the longest group id and a few thousand records.
+/// Enough for the longest group id and a few thousand records.
 const BODY_BYTES_MAX: usize = 64 << 10;
 
 /// # Errors
 /// [`Refused`] when the request does not decode.
-pub(crate) async fn handle(broker: Arc<Broker>, call: Call) -> Result<Answer, Refused> {
+pub(crate) async fn handle(broker: Arc<Broker>, call: Call) -> Result<Responding, Refused> {
     let body = Some(&call.body[..]).filter(|body| body.len() <= BODY_BYTES_MAX);
     let request = body.and_then(|mut body| RequeueRecordsRequest::take(&mut body, call.version));
     let request = request.ok_or_else(|| call.malformed("malformed, or larger than 64 KiB"))?;
-    call.answer_message(&match requeue(&broker, &call, &request).await {
+    call.respond_message(&match requeue(&broker, &call, &request).await {
         Ok(Unparked { records, finished, below }) => RequeueRecordsResponse {
             records: records.cast_signed(),
             finished: finished.cast_signed(),

@@ -11,7 +11,7 @@ use futures_util::future::join_all;
 use kafka_protocol::ResponseError;
 
 use super::share_requests::{Rows, admit, invalid, refuse, respond};
-use crate::call::{Answer, Call, Refused};
+use crate::call::{Call, Refused, Responding};
 use crate::share_sessions::{FINAL_EPOCH, Member};
 use jangbu_base::protocol::extra_versions::share::{
     self, Batch, Failure, Request, Row, TopicPartition,
@@ -25,21 +25,21 @@ const RENEW: u8 = 4;
 
 /// # Errors
 /// [`Refused`] when the request does not decode.
-pub(crate) async fn handle(broker: Arc<Broker>, call: Call) -> Result<Answer, Refused> {
+pub(crate) async fn handle(broker: Arc<Broker>, call: Call) -> Result<Responding, Refused> {
     let request = call.decode_by(|body| share::decode_acknowledge(body, call.version))?;
     match admit(&call, &request) {
-        Ok(member) => answer(&broker, &call, &member, &request).await,
+        Ok(member) => acknowledge_only(&broker, &call, &member, &request).await,
         Err(failure) => refuse(&call, failure),
     }
 }
 
-/// Answers an admitted request that fetches nothing, and closes its session after the final epoch.
-pub(super) async fn answer(
+/// Responds to an admitted request that fetches nothing, and closes its session after the final epoch.
+pub(super) async fn acknowledge_only(
     broker: &Broker,
     call: &Call,
     member: &Member,
     request: &Request,
-) -> Result<Answer, Refused> {
+) -> Result<Responding, Refused> {
     let closed = match request.epoch {
         FINAL_EPOCH => call.share_sessions().close(member).map(Some),
         epoch => call.share_sessions().advance(member, epoch).map(|()| None),
@@ -50,7 +50,7 @@ pub(super) async fn answer(
     let durable = acknowledge(broker, call, member, request);
     // Releases what was not acknowledged.
     drop(closed);
-    Ok(Answer::Now(Some(respond(broker, call, member, durable.await).await?)))
+    Ok(Responding::Now(Some(respond(broker, call, member, durable.await).await?)))
 }
 
 /// Applies the acknowledgements at once. The future has a row for each partition of the request, once they are durable.

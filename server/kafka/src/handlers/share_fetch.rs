@@ -21,21 +21,21 @@ use tokio::time::{Instant, sleep};
 use super::fetch_quota::FetchQuota;
 use super::share_acknowledge::{self, acknowledge};
 use super::share_requests::{Rows, admit, invalid, refuse, respond};
-use crate::call::{Answer, Call, Refused, Response};
+use crate::call::{Call, Refused, Responding, Response};
 use crate::share_sessions::{FINAL_EPOCH, INITIAL_EPOCH, Member, Plan};
 use acquire::{Fetch, RECORD_LIMIT_MODE, confirm};
 use jangbu_base::protocol::extra_versions::share::{self, Failure, Limits, Request};
-use jangbu_base::resources::answers::Reserved;
+use jangbu_base::resources::responses::Reserved;
 use jangbu_base::security::acl::{Operation, Resource};
 use jangbu_broker::Broker;
 use source::Source;
 
-/// Clients retry at once when there is no room for their session, so that error waits for `max_wait_ms`, up to this long.
+/// Clients retry at once when there is no capacity for their session, so that error waits for `max_wait_ms`, up to this long.
 const LIMIT_WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// # Errors
 /// [`Refused`] when the request does not decode.
-pub(crate) async fn handle(broker: Arc<Broker>, call: Call) -> Result<Answer, Refused> {
+pub(crate) async fn handle(broker: Arc<Broker>, call: Call) -> Result<Responding, Refused> {
     let arrived = Instant::now();
     let request = call.decode_by(|body| share::decode_fetch(body, call.version))?;
     let admitted = admit(&call, &request);
@@ -44,7 +44,7 @@ pub(crate) async fn handle(broker: Arc<Broker>, call: Call) -> Result<Answer, Re
         Err(failure) => return refuse(&call, failure),
     };
     if request.epoch == FINAL_EPOCH {
-        return share_acknowledge::answer(&broker, &call, &member, &request).await;
+        return share_acknowledge::acknowledge_only(&broker, &call, &member, &request).await;
     }
     let wait = Duration::from_millis(u64::try_from(request.limits.max_wait_ms).unwrap_or(0));
     let plan = match plan(&broker, &call, &member, &request) {
@@ -71,7 +71,7 @@ pub(crate) async fn handle(broker: Arc<Broker>, call: Call) -> Result<Answer, Re
         let fetch = Fetch { broker: &broker, call: &call, member: &member, limits, arrived, wait };
         deliver(fetch, &plan, rows).await?
     };
-    Ok(Answer::Now(Some(response)))
+    Ok(Responding::Now(Some(response)))
 }
 
 fn has_acknowledgements(request: &Request) -> bool {
@@ -131,13 +131,13 @@ async fn deliver(mut fetch: Fetch<'_>, plan: &Plan, mut rows: Rows) -> Result<Re
         sources.iter().filter_map(Source::change),
         sources.iter().filter_map(Source::delivering),
     );
-    let mut room = Reserved::default();
+    let mut reserved = Reserved::default();
     for mut source in sources {
         if !is_allowed || !is_open || charged.is_err() {
             source.delivery = None;
         }
-        source.report(broker, &mut rows, &mut room);
+        source.report(broker, &mut rows, &mut reserved);
     }
     let (Ok(pause) | Err(pause)) = charged;
-    Ok(respond(broker, call, member, rows).await?.holding(room).resting(pause))
+    Ok(respond(broker, call, member, rows).await?.holding(reserved).resting(pause))
 }

@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep};
 
 use super::leaders::Leaders;
 use super::metadata::rack;
-use crate::call::{Answer, Call, Refused, Response};
+use crate::call::{Call, Refused, Responding, Response};
 use crate::share_sessions::{Member, SESSION_PARTITIONS_MAX};
 use jangbu_base::protocol::extra_versions::share::{self, Failure, Request, Row, TopicPartition};
 use jangbu_base::protocol::{Key, STRING_BYTES_MAX};
@@ -54,9 +54,9 @@ pub(super) fn invalid(message: impl Into<String>) -> Failure {
 }
 
 /// Fails a request as a whole.
-pub(super) fn refuse(call: &Call, failure: Failure) -> Result<Answer, Refused> {
+pub(super) fn refuse(call: &Call, failure: Failure) -> Result<Responding, Refused> {
     let body = share::Response { error: Some(failure), ..share::Response::default() };
-    Ok(Answer::Now(Some(encode(call, &body)?)))
+    Ok(Responding::Now(Some(encode(call, &body)?)))
 }
 
 /// The response with these rows. It names the leaders of partitions that have moved (KIP-951). Does not wait if it has records.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::topics::each_once;
-use crate::call::{Answer, Call, Refused};
+use crate::call::{Call, Refused, Responding};
 use jangbu_base::security::acl::Resource;
 use jangbu_broker::Broker;
 use jangbu_wire::messages::{
@@ -15,7 +15,7 @@ const NOT_STORED: i8 = 1;
 
 /// # Errors
 /// [`Refused`] when the request does not decode.
-pub(crate) async fn handle(_broker: Arc<Broker>, call: Call) -> Result<Answer, Refused> {
+pub(crate) async fn handle(_broker: Arc<Broker>, call: Call) -> Result<Responding, Refused> {
     let request: StreamsGroupDescribeRequest = call.decode_message()?;
     let describe = |group_id: String| match call.groups().describe_streams(call.access(), &group_id)
     {
@@ -37,7 +37,7 @@ pub(crate) async fn handle(_broker: Arc<Broker>, call: Call) -> Result<Answer, R
     };
     let groups =
         each_once(request.group_ids, String::clone).into_iter().map(|(id, _)| describe(id));
-    call.answer_message(&StreamsGroupDescribeResponse {
+    call.respond_message(&StreamsGroupDescribeResponse {
         throttle_time_ms: 0,
         groups: groups.collect(),
     })

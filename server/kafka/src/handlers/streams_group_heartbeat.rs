@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
-use crate::call::{Answer, Call, Refused};
+use crate::call::{Call, Refused, Responding};
 use jangbu_broker::Broker;
 use jangbu_coordinator::groups::streams::StreamsBeat;
 use jangbu_wire::messages::StreamsGroupHeartbeatResponse;
 
 /// # Errors
 /// [`Refused`] when the request does not decode.
-pub(crate) async fn handle(_broker: Arc<Broker>, call: Call) -> Result<Answer, Refused> {
+pub(crate) async fn handle(_broker: Arc<Broker>, call: Call) -> Result<Responding, Refused> {
     let beat = StreamsBeat {
         request: call.decode_message()?,
         version: call.version,
@@ -17,7 +17,7 @@ pub(crate) async fn handle(_broker: Arc<Broker>, call: Call) -> Result<Answer, R
         client_host: call.client_host.to_string(),
     };
     let response = call.groups().streams_heartbeat(call.access(), beat).await;
-    call.answer_message(&response.unwrap_or_else(|refusal| StreamsGroupHeartbeatResponse {
+    call.respond_message(&response.unwrap_or_else(|refusal| StreamsGroupHeartbeatResponse {
         error_code: refusal.code.code(),
         error_message: Some(refusal.message),
         status: Some(Vec::new()),

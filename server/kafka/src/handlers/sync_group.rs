@@ -1,4 +1,4 @@
-//! SyncGroup (14), versions 0 to 5: answered when the leader's assignment is stored.
+//! SyncGroup (14), versions 0 to 5: responds when the leader's assignment is stored.
 
 use std::collections::HashMap;
 
@@ -22,7 +22,7 @@ pub(crate) async fn handle(
 ) -> SyncGroupResponse {
     let synced = sync(broker, call, request).await.unwrap_or_else(|code| {
         Synced::refused(match code {
-            // Java's consumer knows no such answer here, and joins again after this one. So does Kafka.
+            // Java's consumer knows no such response here, and joins again after this one. So does Kafka.
             ResponseError::CoordinatorLoadInProgress => ResponseError::RebalanceInProgress,
             code => code,
         })

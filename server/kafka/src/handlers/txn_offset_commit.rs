@@ -21,7 +21,7 @@ use uuid::Uuid;
 use super::groups::{caller, code, shard, stored, text};
 use super::offset_commit::{check, find};
 use crate::access::Rule;
-use crate::call::{Answer, Call, Refused};
+use crate::call::{Call, Refused, Responding};
 use jangbu_broker::topics::OFFSETS_TOPIC;
 use jangbu_broker::{Broker, now_ms};
 use jangbu_coordinator::groups::{Commit, Committed};
@@ -43,9 +43,9 @@ type Offsets = Vec<(String, i32, Committed)>;
 
 /// # Errors
 /// [`Refused`] when the request does not decode.
-pub(crate) async fn handle(broker: Arc<Broker>, call: Call) -> Result<Answer, Refused> {
+pub(crate) async fn handle(broker: Arc<Broker>, call: Call) -> Result<Responding, Refused> {
     if call.version < VERSION_TOPIC_IDS {
-        return call.answer(&respond(&broker, &call, call.decode()?, &[]).await);
+        return call.respond_now(&respond(&broker, &call, call.decode()?, &[]).await);
     }
     let request: messages::TxnOffsetCommitRequest = call.decode_message()?;
     let ids: Vec<_> = request.topics.iter().map(|topic| Uuid::from_u128(topic.topic_id)).collect();
@@ -59,7 +59,7 @@ pub(crate) async fn handle(broker: Arc<Broker>, call: Call) -> Result<Answer, Re
         let (name, topic_id) = (String::new(), id.as_u128());
         messages::TxnOffsetCommitResponseTopic { name, topic_id, partitions: partitions.collect() }
     });
-    call.answer_message(&messages::TxnOffsetCommitResponse {
+    call.respond_message(&messages::TxnOffsetCommitResponse {
         throttle_time_ms: 0,
         topics: topics.collect(),
     })

@@ -2,7 +2,7 @@
 //!
 //! Invariants:
 //! - Once a session has expired, no request but SaslHandshake is served. An idle connection stays open, as in Kafka.
-//! - Requests that arrived before the SaslHandshake are answered before it.
+//! - Requests that arrived before the SaslHandshake get their responses before it.
 
 use std::ops::ControlFlow;
 use std::time::{Duration, Instant, SystemTime};

@@ -49,7 +49,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_list_takes_room_from_the_batches_and_covers_exactly_those_that_stay() {
+    fn the_list_takes_space_from_the_batches_and_covers_exactly_those_that_stay() {
         let aborted = [0, 1, 2].map(|first| Aborted {
             producer_id: first,
             first: Offset(first),

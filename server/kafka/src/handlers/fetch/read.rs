@@ -12,7 +12,7 @@ use kafka_protocol::messages::FetchRequest;
 use super::committed::ABORTED_BYTES;
 use super::source::{Notice, Source};
 use super::window::window;
-use jangbu_base::resources::answers::Reserved;
+use jangbu_base::resources::responses::Reserved;
 use jangbu_broker::Broker;
 
 /// A response holds no more than this. Clients ask for twice that, but while one response is sent the next is read.
@@ -57,7 +57,7 @@ pub(super) struct Read {
     /// What the response could hold beyond its first batch.
     pub(super) bytes_max: usize,
     /// For `records`.
-    pub(super) room: Reserved,
+    pub(super) reserved: Reserved,
     /// A partition has something to tell that does not wait.
     pub(super) failed: bool,
     /// A partition has returned nothing because its records are being repaired or loaded.
@@ -72,7 +72,7 @@ pub(super) struct Read {
 
 /// How many bytes of records a response may hold now.
 pub(crate) fn response_bytes_max(broker: &Broker, max_bytes: i32) -> usize {
-    let most = RESPONSE_BYTES_MAX.min(broker.answers.share_bytes());
+    let most = RESPONSE_BYTES_MAX.min(broker.response_memory.share_bytes());
     usize::try_from(max_bytes).unwrap_or(0).min(most)
 }
 
@@ -91,17 +91,17 @@ pub(super) async fn read_all(
     while !rest.is_empty() && !read.is_full() {
         let before = read.bytes;
         let batch = match read.largest_batch {
-            0 => broker.answers.batch_bytes(),
+            0 => broker.response_memory.batch_bytes(),
             largest => largest,
         };
         let limits = rest.iter().map(|(_, source)| source.bytes_max());
         let (count, asked) = window(limits, bytes_max.saturating_sub(before), batch);
-        // Whoever holds room does not wait for more.
-        let room = match before {
-            0 => Some(broker.answers.reserve(asked).await),
-            _ => broker.answers.reserve_now(asked),
+        // Whoever holds memory does not wait for more.
+        let reserved = match before {
+            0 => Some(broker.response_memory.reserve(asked).await),
+            _ => broker.response_memory.reserve_now(asked),
         };
-        let Some(mut room) = room else { break };
+        let Some(mut reserved) = reserved else { break };
         let now;
         (now, rest) = rest.split_at_mut(count);
         let found =
@@ -109,10 +109,10 @@ pub(super) async fn read_all(
         for ((at, source), found) in now.iter().zip(found) {
             read.take(*at, source, found, (before + asked).saturating_sub(read.bytes));
         }
-        room.shrink(read.bytes - before);
-        read.room.add(room);
+        reserved.shrink(read.bytes - before);
+        read.reserved.add(reserved);
     }
-    broker.answers.note_batch(read.largest_batch);
+    broker.response_memory.note_batch(read.largest_batch);
     read.with_notices(sources)
 }
 

@@ -73,7 +73,7 @@ impl Status {
     }
 }
 
-/// As what this replica answers.
+/// The role in which this replica responds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Role {
     Leader,

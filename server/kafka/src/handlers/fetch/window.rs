@@ -1,7 +1,7 @@
-//! How many partitions are read at the same time, and how much room that takes.
+//! How many partitions are read at the same time, and how much memory that takes.
 //!
 //! Each partition gives one batch at least, which may be larger than what the client asks for; so how large batches
-//! are is taken from those that were seen last. Without that, what a response has no room for would be read in vain.
+//! are is taken from those that were seen last. Without that, what a response has no space for would be read in vain.
 
 /// Partitions read at the same time for one request, ...
 const WINDOW_MAX: usize = 64;

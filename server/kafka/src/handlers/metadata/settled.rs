@@ -4,7 +4,7 @@
 //! yet, let alone found the next leader. Told the dead one again, some clients ask only seconds later (franz-go: five).
 //! So a leader whose peer connection has just broken is not named.
 //!
-//! Invariant: an answer waits for [`WAIT_MAX`] at most, and not at all for what has been without a leader for longer.
+//! Invariant: a response waits for [`WAIT_MAX`] at most, and not at all for what has been without a leader for longer.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -9,7 +9,7 @@ use crate::call::Call;
 use crate::handlers::share_requests::Rows;
 use crate::share_sessions::{Member, Status};
 use jangbu_base::protocol::extra_versions::share::{Failure, Row, TopicPartition};
-use jangbu_base::resources::answers::Reserved;
+use jangbu_base::resources::responses::Reserved;
 use jangbu_base::security::acl::Operation;
 use jangbu_broker::Broker;
 use jangbu_broker::access::Access;
@@ -90,9 +90,11 @@ impl Source {
         }
         let row = rows.entry(partition).or_insert_with(|| Row { partition, ..Row::default() });
         row.fetch_error = share.err().and_then(failure);
-        let Some(Delivery { batches, ranges, bytes, room, claim, .. }) = delivery else { return };
+        let Some(Delivery { batches, ranges, bytes, reserved, claim, .. }) = delivery else {
+            return;
+        };
         claim.keep();
-        held.add(room);
+        held.add(reserved);
         broker.metrics.fetched(batches.len(), bytes);
         if let Some(topic) = broker.topic_by_id(partition.0) {
             topic.traffic.fetched_bytes.add(bytes as u64);
