@@ -127,7 +127,7 @@ impl Runner {
         for check in checks.iter_mut().filter(|it| it.part() == Part::Groups) {
             check.age_ms = check.age_ms.filter(|_| check.shards as usize >= shards);
         }
-        // Without a controller, no node answers for these.
+        // Without a controller, no node responds for these.
         let unchecked = checks
             .iter()
             .filter(|it| it.age_ms.is_none() && it.part() != Part::Groups && !self.is_paused());

@@ -22,7 +22,7 @@ use crate::fetcher::Fetched;
 
 /// A longer gap would take more than 2^17 entries.
 const GAP_MAX: i64 = 1 << 48;
-/// How long a batch waits for a flush to make room on the disk.
+/// How long a batch waits for a flush to free space on the disk.
 const SPACE_WAIT: Duration = Duration::from_secs(3);
 /// The lag that a mirror can have in ordinary operation.
 const LAG_USUAL_MS: i64 = 5_000;

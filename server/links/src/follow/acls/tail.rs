@@ -7,7 +7,7 @@ use jangbu_base::security::acl::{Acl, Permission};
 
 /// What lies between a topic's name and the number of its tail.
 pub(crate) const INFIX: &str = ".diverged-";
-/// Leaves room for the suffix within the limit of a topic's name.
+/// Leaves space for the suffix within the limit of a topic's name.
 const STEM_BYTES_MAX: usize = 230;
 
 /// What the names of a topic's tails have before their number.
