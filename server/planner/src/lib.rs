@@ -9,7 +9,7 @@
 //!   The only exception, a shortcut (`search/thrift.rs`), happens once for a partition at most.
 //! - A step that evens out bytes or relieves a disk copies at most [`COPIES_PER_GAIN_MAX`] times what it gains.
 //! - It ends only where no step is left, so a plan for the planned cluster is empty, unless the first [is partial](Plan::is_partial).
-//! - The moves are in an order in which every disk has room for them (`schedule.rs`).
+//! - The moves are in an order in which every disk has free space for them (`schedule.rs`).
 
 mod cluster;
 mod fill;

@@ -18,7 +18,7 @@ pub enum Obstacle {
     Racks,
     /// A move would only shift the excess to another broker, or gain too little for what it copies.
     Sizes,
-    /// The disks that would receive them have no room.
+    /// The disks that would receive them have too little free space.
     Disks,
     /// A move would make a topic's spread uneven.
     Topics,
@@ -110,7 +110,7 @@ fn barrier(
         Obstacle::Racks
     } else if !is_over && !is_worth(bytes, gain(layout.gap(from, to), bytes)) {
         Obstacle::Sizes
-    } else if !layout.has_room(part, to, false) {
+    } else if !layout.has_space(part, to, false) {
         Obstacle::Disks
     } else if !is_over && layout.topic_count(part, from) <= layout.topic_count(part, to) {
         Obstacle::Topics

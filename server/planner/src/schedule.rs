@@ -1,9 +1,9 @@
 //! The order in which a plan's moves run, so that no disk fills on the way.
 //!
 //! A broker stores a new replica before the old one is deleted, and frees that space later still. So [`sort`] puts the moves into an
-//! order that fits, and a [`Schedule`] starts each one only when its receivers have measured the room for it.
+//! order that fits, and a [`Schedule`] starts each one only when its receivers have measured the free space for it.
 //!
-//! Invariant: a move overtakes an earlier one only with room that the earlier one does not need, so the order always completes.
+//! Invariant: a move overtakes an earlier one only with free space that the earlier one does not need, so the order always completes.
 //!
 //! Not here: how many moves run at a time, and whether a move still applies (`premise.rs`).
 
@@ -66,11 +66,11 @@ impl<'a> Replay<'a> {
     }
 
     fn run_if_it_fits(&mut self, moved: &Move) -> bool {
-        let has_room = |(stored, broker): &(u64, &mut Outcome)| {
+        let has_space = |(stored, broker): &(u64, &mut Outcome)| {
             let limit = broker.disk.map_or(u64::MAX, |disk| disk.limit_bytes());
             moved.stored_bytes <= limit.max(broker.after.size.stored_bytes).saturating_sub(*stored)
         };
-        let fits = moved.receivers.iter().filter_map(|id| self.brokers.get(id)).all(has_room);
+        let fits = moved.receivers.iter().filter_map(|id| self.brokers.get(id)).all(has_space);
         if fits {
             self.run(moved);
         }
@@ -133,8 +133,8 @@ struct Budget {
     /// The free space that moves leave alone.
     margin_bytes: u64,
     /// What further moves may take.
-    room_bytes: u64,
-    /// The most room that it has had during this stall.
+    usable_bytes: u64,
+    /// The most free space that it has had during this stall.
     best_bytes: u64,
 }
 
@@ -152,25 +152,27 @@ impl Schedule {
             let spare = disk.usable_bytes.saturating_sub(broker.peak_stored_bytes) / 2;
             let margin_bytes = spare.min(disk.usable_bytes - disk.limit_bytes());
             let free = disk.usable_bytes.saturating_sub(broker.before.size.stored_bytes);
-            let room_bytes = free.saturating_sub(margin_bytes);
-            Some((broker.id, Budget { margin_bytes, room_bytes, best_bytes: 0 }))
+            let usable_bytes = free.saturating_sub(margin_bytes);
+            Some((broker.id, Budget { margin_bytes, usable_bytes, best_bytes: 0 }))
         };
         let budgets = plan.brokers.iter().filter_map(budget).collect();
         Self { waiting: waiting.collect(), budgets, stalled: Duration::ZERO }
     }
 
-    /// Takes a measurement. A broker that is missing from it keeps its room. `idle` is the time since the last one, or `None`
+    /// Takes a measurement. A broker that is missing from it keeps its free space. `idle` is the time since the last one, or `None`
     /// while one of the plan's moves is in progress.
     pub fn measure(&mut self, space: &Space, idle: Option<Duration>) {
         for (id, budget) in &mut self.budgets {
             let Some(free) = space.free_bytes.get(id) else { continue };
             let incoming = space.incoming_bytes.get(id).copied().unwrap_or(0);
-            budget.room_bytes = free.saturating_sub(incoming).saturating_sub(budget.margin_bytes);
+            budget.usable_bytes = free.saturating_sub(incoming).saturating_sub(budget.margin_bytes);
         }
         let awaited = self.awaited().and_then(|id| self.budgets.get_mut(&id));
         match awaited.zip(idle) {
-            Some((budget, idle)) if budget.room_bytes <= budget.best_bytes => self.stalled += idle,
-            Some((it, _)) => (it.best_bytes, self.stalled) = (it.room_bytes, Duration::ZERO),
+            Some((budget, idle)) if budget.usable_bytes <= budget.best_bytes => {
+                self.stalled += idle
+            }
+            Some((it, _)) => (it.best_bytes, self.stalled) = (it.usable_bytes, Duration::ZERO),
             None => self.progress(),
         }
     }
@@ -182,15 +184,15 @@ impl Schedule {
 
     /// The moves that fit together now. `may_start` is asked in the plan's order, about each one that fits.
     pub fn due(&self, mut may_start: impl FnMut(usize) -> bool) -> Vec<usize> {
-        let mut rooms: BTreeMap<_, _> =
-            self.budgets.iter().map(|(id, it)| (*id, it.room_bytes)).collect();
+        let mut usable: BTreeMap<_, _> =
+            self.budgets.iter().map(|(id, it)| (*id, it.usable_bytes)).collect();
         let starts = |next: &&Waiting| {
             let mut fits = true;
-            // A move that waits reserves its room too.
+            // A move that waits reserves its space too.
             for id in &next.receivers {
-                let Some(room) = rooms.get_mut(id) else { continue };
-                fits &= next.stored_bytes <= *room;
-                *room = room.saturating_sub(next.stored_bytes);
+                let Some(bytes_left) = usable.get_mut(id) else { continue };
+                fits &= next.stored_bytes <= *bytes_left;
+                *bytes_left = bytes_left.saturating_sub(next.stored_bytes);
             }
             fits && may_start(next.position)
         };
@@ -202,7 +204,7 @@ impl Schedule {
         for started in self.waiting.extract_if(.., |it| positions.contains(&it.position)) {
             for id in &started.receivers {
                 let Some(budget) = self.budgets.get_mut(id) else { continue };
-                budget.room_bytes = budget.room_bytes.saturating_sub(started.stored_bytes);
+                budget.usable_bytes = budget.usable_bytes.saturating_sub(started.stored_bytes);
             }
         }
         if !positions.is_empty() {
@@ -215,15 +217,15 @@ impl Schedule {
         self.waiting.retain(|it| keep(it.position));
     }
 
-    /// A broker that has no room for the next move.
+    /// A broker that has too little free space for the next move.
     pub fn awaited(&self) -> Option<i32> {
         let next = self.waiting.first()?;
         let is_short =
-            |id: &i32| self.budgets.get(id).is_some_and(|it| it.room_bytes < next.stored_bytes);
+            |id: &i32| self.budgets.get(id).is_some_and(|it| it.usable_bytes < next.stored_bytes);
         next.receivers.iter().copied().find(is_short)
     }
 
-    /// The [awaited](Self::awaited) broker, once waiting is in vain: something else has taken the room that the plan counted on.
+    /// The [awaited](Self::awaited) broker, once waiting is in vain: something else has taken the free space that the plan counted on.
     pub fn blocker(&self) -> Option<i32> {
         self.awaited().filter(|_| self.stalled >= PATIENCE)
     }

@@ -114,7 +114,7 @@ impl Layout<'_> {
     }
 
     /// Whether a broker's disk can take a replica of `part`. A replica that leaves in exchange may leave later, and frees nothing.
-    pub(crate) fn has_room(&self, part: usize, node: usize, is_for_racks: bool) -> bool {
+    pub(crate) fn has_space(&self, part: usize, node: usize, is_for_racks: bool) -> bool {
         let (of, taker) = (&self.parts[part], &self.nodes[node]);
         let mark = if is_for_racks { |disk: &Disk| disk.usable_bytes } else { Disk::fill_bytes };
         let vacated = if self.reuses_space { 0 } else { taker.vacated_bytes };
@@ -130,7 +130,7 @@ impl Layout<'_> {
         for (part, from, to) in exchange.steps() {
             let crowding = self.may_move(part, from, to).then(|| self.crowding(part, from, to))?;
             let of = &self.parts[part];
-            if crowding > 0 || !self.has_room(part, to, crowding < 0) {
+            if crowding > 0 || !self.has_space(part, to, crowding < 0) {
                 return None;
             }
             if crowding == 0 && !is_within_topic && self.exceeds_share(part, to) {

@@ -39,9 +39,10 @@ impl Racks {
 
     /// The most replicas that the best spread of `factor` puts into one rack, and whether every rack that can has that many.
     fn depth(&self, factor: usize) -> (usize, bool) {
-        let room = |depth: usize| self.0.iter().map(|rack| rack.len().min(depth)).sum::<usize>();
-        let depth = (0..factor).find(|depth| room(*depth) >= factor).unwrap_or(factor);
-        (depth, room(depth) == factor)
+        let bytes_left =
+            |depth: usize| self.0.iter().map(|rack| rack.len().min(depth)).sum::<usize>();
+        let depth = (0..factor).find(|depth| bytes_left(*depth) >= factor).unwrap_or(factor);
+        (depth, bytes_left(depth) == factor)
     }
 
     /// By broker, its share of partitions that amount to `by_factor` with one replica each, and of what is `unlisted`, which stays in its rack.

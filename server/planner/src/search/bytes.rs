@@ -250,7 +250,7 @@ fn within<'a>(layout: &Layout<'_>, pool: &'a Pool, topic: usize) -> &'a [(i128, 
     &pool[position(parts.start)..position(parts.end)]
 }
 
-/// Whether the disks have room even if no replica returns to where it was, so that a leap does not depend on that.
+/// Whether the disks have enough free space even if no replica returns to where it was, so that a leap does not depend on that.
 fn fits(layout: &Layout<'_>, exchange: Exchange) -> bool {
     exchange.steps().all(|(part, _, to)| {
         layout.nodes[to].above(Disk::fill_bytes, layout.parts[part].size.stored_bytes.into()) < 0

@@ -37,7 +37,7 @@ fn a_large_partition_is_the_reason_even_beside_more_bytes_in_small_ones() {
 }
 
 #[test]
-fn a_broker_stays_empty_or_over_its_limit_for_lack_of_room() {
+fn a_broker_stays_empty_or_over_its_limit_for_lack_of_space() {
     let mut cluster = on(2);
     cluster.topics = vec![placed(&[(1, 100); 10])];
     cluster.brokers[1].disk = disk(5000, 100);
