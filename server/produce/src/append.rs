@@ -1,7 +1,7 @@
 //! Appends one checked batch of a Produce request, after the earlier batches of its connection.
 //!
 //! A leader whose followers are slow or stalled applies backpressure: the request waits, and its connection is not read.
-//! It answers with an error when the request times out, or when another leader may have been elected (`health/silence.rs`).
+//! It responds with an error when the request times out, or when another leader may have been elected (`health/silence.rs`).
 //!
 //! Invariants:
 //! - A batch is not appended while an earlier one of its connection and partition may still be retried.
@@ -319,7 +319,7 @@ impl Context<'_> {
         // Capped at the replication factor, as by Kafka's `Partition.effectiveMinIsr`.
         let configured = usize::try_from(topic.settings.min_insync_replicas).unwrap_or(1);
         let wanted = configured.min(placed.brokers.len());
-        // The leader is always in sync, and any other replica answers that it does not lead.
+        // The leader is always in sync, and any other replica responds that it does not lead.
         if wanted <= 1 || !batch.partition.leads() {
             return Ok(());
         }

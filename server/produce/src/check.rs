@@ -1,7 +1,7 @@
 //! Checks that bytes from a client are one record batch with a valid header and CRC, and decides whether
 //! its records must be read.
 //!
-//! The codes are those that Kafka 4.3 answers; `server/tests/clients/README.md` lists them by case.
+//! The codes are those that Kafka 4.3 returns; `server/tests/clients/README.md` lists them by case.
 //!
 //! Not here: checking the records (`validate.rs`), rewriting the batch (`admit.rs`).
 

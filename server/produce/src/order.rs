@@ -23,7 +23,7 @@ use jangbu_replication::partition::Round;
 
 /// With more fenced partitions the connection is closed.
 const FENCES_MAX: usize = 4096;
-/// A connection without batches in flight keeps room for this many.
+/// A connection without batches in flight keeps space for this many.
 const CAPACITY_KEPT: usize = 100;
 
 /// A partition as a request names it; it need not exist. A collision costs the connection a reconnect.
@@ -144,7 +144,7 @@ impl ProduceOrder {
         self.state.lock().fenced = BTreeSet::new();
     }
 
-    /// The client has sent a request before an earlier Produce request was answered, or must be assumed to.
+    /// The client has sent a request before an earlier Produce request got a response, or must be assumed to.
     pub fn set_pipelined(&self) {
         self.pipelined.store(true, Ordering::Relaxed);
     }
@@ -154,7 +154,7 @@ impl ProduceOrder {
         self.pipelined.load(Ordering::Relaxed)
     }
 
-    /// Has the connection answer what it has taken in, and close.
+    /// Has the connection respond to what it has taken in, and close.
     pub fn close(&self) {
         self.closing.store(true, Ordering::Relaxed);
     }

@@ -14,7 +14,7 @@ use jangbu_broker::space::NoSpace;
 
 /// For this long after a disk has filled up, batches wait for a flush or for reclamation. Later ones are refused at once.
 const BRIEF: Duration = Duration::from_secs(3);
-/// How long a batch waits for room on a disk that is not full.
+/// How long a batch waits for free space on a disk that is not full.
 const WAIT_MAX: Duration = Duration::from_secs(10);
 
 /// The space that a batch has.
