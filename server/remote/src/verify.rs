@@ -147,13 +147,13 @@ impl Pass<'_> {
         let (mut chains, mut stack) = (catalog.chains().iter(), Vec::new());
         let mut checks = FuturesUnordered::new();
         while self.problems.len() < PROBLEMS_MAX {
-            let has_room = checks.len() < PARALLEL_READS;
-            if has_room && let Some((old, extent)) = stack.pop() {
+            let has_capacity = checks.len() < PARALLEL_READS;
+            if has_capacity && let Some((old, extent)) = stack.pop() {
                 let is_new = self.objects.insert(index::id(&extent).nonce);
                 let check =
                     Check { index: self.index, extent, is_new, reads_data: self.reads_data };
                 checks.push(async move { (old, check.run(old).await) });
-            } else if has_room && let Some((key, chain)) = chains.next() {
+            } else if has_capacity && let Some((key, chain)) = chains.next() {
                 let old = verified.chain(*key).map_or(&[][..], |old| &old.extents);
                 if !std::ptr::eq(old, &chain.extents[..]) {
                     stack.extend(chain.extents.iter().map(|extent| (old, *extent)));

@@ -54,7 +54,7 @@ impl Window {
         self.state.lock().bytes
     }
 
-    /// Waits for room. `None` if the link has stood still meanwhile.
+    /// Waits for capacity. `None` if the link has stood still meanwhile.
     pub(super) async fn admit(self: Arc<Self>, bytes: u64) -> Option<Share> {
         let stalls = self.state.lock().stalls;
         let _turn = self.turn.lock().await;
