@@ -6,7 +6,7 @@
 //! Each folder uses only those after it: `group`, `recovery`, `stable`, `adapters`, `exchange`, `shared`.
 //!
 //! Invariants:
-//! - An answer to a proposal means: durable on a majority, and applied here.
+//! - A response to a proposal means: durable on a majority, and applied here.
 //! - Proposals of one caller are appended in the order in which `propose` returned.
 //!
 //! Not here: what is proposed and what applying does (`partition.rs`, `controller`), bytes on disk

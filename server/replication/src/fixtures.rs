@@ -12,7 +12,7 @@ use jangbu_engine::{
 };
 use tempfile::TempDir;
 
-use crate::producers::Room;
+use crate::producers::MemoryBudget;
 
 /// The attribute bit of a transactional batch.
 pub(super) const TRANSACTIONAL: i16 = 0x10;
@@ -49,11 +49,11 @@ pub(super) fn header(producer_id: i64, epoch: i16, sequence: i32) -> Header {
     Header::parse(&encode(TRANSACTIONAL, producer_id, epoch, sequence)).unwrap()
 }
 
-/// Room for `bytes_max` of producer state, with its file in `dir`.
-pub(super) fn room(dir: &Path, bytes_max: usize) -> Arc<Room> {
+/// A budget for `bytes_max` of producer state, with its file in `dir`.
+pub(super) fn budget(dir: &Path, bytes_max: usize) -> Arc<MemoryBudget> {
     let sizing = Sizing { engine: Options::default(), reserve: Some(0) };
     let disk = Arc::new(Disk::new(dir.to_owned(), sizing, None));
-    Arc::new(Room::new(bytes_max, dir.to_owned(), disk))
+    Arc::new(MemoryBudget::new(bytes_max, dir.to_owned(), disk))
 }
 
 /// A marker of coordinator epoch 0.

@@ -6,7 +6,7 @@
 //! - An idempotent producer's batch is proposed at most once, however often it is sent.
 //! - Batches are opaque: only their fixed header is read.
 //!
-//! Not here: Kafka requests and answers (the handlers), which partitions exist (`replicas.rs`), appends (`append.rs`), the disk (`reading.rs`),
+//! Not here: Kafka requests and responses (the handlers), which partitions exist (`replicas.rs`), appends (`append.rs`), the disk (`reading.rs`),
 //! markers and `read_committed` (`transactions.rs`).
 
 mod append;
@@ -45,7 +45,7 @@ use tokio::sync::{Notify, Semaphore};
 
 use crate::consensus::{self, Group, Leadership, Log, Network, ReplicaId};
 pub(crate) use crate::producers::OpenTransaction;
-use crate::producers::{Refused, Room};
+use crate::producers::{MemoryBudget, Refused};
 pub use append::{Append, Appended, Appending, Round};
 pub use export::{CleanerHold, Compacted, Holds};
 pub use guards::Guard;
@@ -97,7 +97,7 @@ pub enum Error {
     /// The partition is being stopped or deleted.
     #[error("the partition is stopping")]
     Stopped,
-    /// Too few of the other replicas answered in time; whether it happens yet is unknown.
+    /// Too few of the other replicas responded in time; whether it happens yet is unknown.
     #[error("timed out waiting for a majority of replicas")]
     Timeout,
     /// Members cannot change that way, or another change is under way.
@@ -155,7 +155,7 @@ pub struct Shared {
     pub metrics: Arc<Metrics>,
     pub network: Network,
     /// The memory for producer state.
-    pub producers: Arc<Room>,
+    pub producers: Arc<MemoryBudget>,
     /// Notified when the first entry of a new leader is applied.
     pub terms: Arc<Terms>,
 }
@@ -285,7 +285,7 @@ impl<L: Log> Partition<L> {
         self.id
     }
 
-    /// Whether this replica leads and may answer.
+    /// Whether this replica leads and may serve requests.
     pub fn leads(&self) -> bool {
         self.group.leadership().local
     }
@@ -400,7 +400,7 @@ impl<L: Log> Partition<L> {
         Ok(self.bounds().log_start)
     }
 
-    /// Forgets entries up to `upto`, which lie below the log start or are settled, so that their bucket can go; while
+    /// Forgets entries up to `upto`, which lie below the log start or are compacted, so that their bucket can go; while
     /// space is not short (`pressed`) some may be kept for other replicas.
     ///
     /// # Errors
@@ -410,13 +410,13 @@ impl<L: Log> Partition<L> {
         Ok(self.group.purge(upto, pressed).await?)
     }
 
-    /// Cleans a little, below the last stable offset; `None` while another replica is sent what is settled. May read the disk.
+    /// Cleans a little, below the last stable offset; `None` while another replica is sent what is compacted. May read the disk.
     ///
     /// # Errors
     /// As [`PartitionLog::clean`].
     pub fn clean(&self, rules: &CleanRules) -> jangbu_engine::Result<Option<CleanStep>> {
         let rules = CleanRules { until: rules.until.min(self.last_stable()), ..rules.clone() };
-        self.group.with_settled(|| self.log.clean(&rules)).transpose()
+        self.group.with_compacted(|| self.log.clean(&rules)).transpose()
     }
 
     /// The last offsets of the batches that stay when the log is cleaned up to `until`, ascending: of each producer's last

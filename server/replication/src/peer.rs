@@ -1,7 +1,7 @@
 //! The wire between the nodes of a cluster, and whether the other nodes are there.
 //!
 //! Each node keeps one connection per [`Lane`] to each other node, for its own requests; the other node's
-//! requests come over connections of its own. Requests of one lane are answered in any order.
+//! requests come over connections of its own. The responses of one lane come in any order.
 //!
 //! Invariants:
 //! - If peer authentication is required, mutual TLS precedes every frame.
@@ -17,6 +17,7 @@ mod answers;
 mod book;
 mod caller;
 mod causes;
+mod channel;
 mod compression;
 mod connect;
 mod detour;
@@ -24,17 +25,16 @@ mod dial;
 mod elements;
 mod former;
 mod frame;
+mod free_space;
 mod generation;
 mod handshake;
 pub mod lineage;
-mod link;
 mod listener;
 #[cfg(test)]
 pub(crate) mod loopback;
 mod past;
 mod pings;
 pub mod resolver;
-mod room;
 mod routes;
 mod status;
 #[cfg(test)]
@@ -109,7 +109,7 @@ pub struct Identity {
 /// What is known of another node.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct PeerState {
-    /// It answers pings.
+    /// It responds to pings.
     pub alive: bool,
     /// Of its process; another one means that it was started again in between.
     pub incarnation: u64,
@@ -121,16 +121,16 @@ pub struct PeerState {
     pub holds_version: bool,
 }
 
-/// Why a call got no answer.
+/// Why a call got no response.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     /// Nothing was carried out, or nobody knows whether it was.
     #[error("node {node} is unreachable: {reason}")]
     Unreachable { node: i32, reason: String },
-    /// It did not answer in time; whether it will is unknown.
+    /// It did not respond in time; whether it will is unknown.
     #[error("request to node {node} timed out")]
     Timeout { node: i32 },
-    /// It answered that it will not, or the request is one that cannot be sent at all.
+    /// It responded that it will not, or the request is one that cannot be sent at all.
     #[error("node {node} rejected the request: {reason}")]
     Refused { node: i32, reason: String },
 }
@@ -138,9 +138,9 @@ pub enum Error {
 /// Bounds and intervals of the connections between nodes. Tests make them smaller.
 #[derive(Debug, Clone)]
 pub struct Settings {
-    /// From the answer to one ping to the next ping.
+    /// From the response to one ping to the next ping.
     pub ping_interval: Duration,
-    /// A node that has answered nothing for so long, plus two round trips, is not alive.
+    /// A node that has not responded for so long, plus two round trips, is not alive.
     pub silence_max: Duration,
     /// For each of: a name's first resolution, connecting to one address, and the TLS and the peer handshake on both sides.
     pub connect_max: Duration,
@@ -150,15 +150,15 @@ pub struct Settings {
     /// Between attempts to connect: doubles from the first to the second.
     pub backoff_min: Duration,
     pub backoff_max: Duration,
-    /// What one lane has sent and got no answer for.
-    pub flight: link::Bounds,
-    /// What one connection of another node has sent and got no answer for.
+    /// What one lane has sent and got no response for.
+    pub flight: channel::Bounds,
+    /// What one connection of another node has sent and got no response for.
     pub held: answers::Bounds,
     /// A ceiling for the connections of other nodes, whose limit follows the cluster's size.
     pub connections_max: usize,
     /// How long a connection for one request may last.
     pub once_max: Duration,
-    /// How long requests taken in are still answered when the node stops.
+    /// How long requests taken in are still served when the node stops.
     pub drain_max: Duration,
     /// `None` if this node has no peer credentials.
     pub auth: Option<Arc<PeerAuth>>,
@@ -174,7 +174,7 @@ impl Default for Settings {
             patience: Duration::from_millis(100),
             backoff_min: Duration::from_millis(20),
             backoff_max: Duration::from_millis(500),
-            flight: link::Bounds { requests: 4096, bytes: 64 << 20, waiting: 16 << 10 },
+            flight: channel::Bounds { requests: 4096, bytes: 64 << 20, waiting: 16 << 10 },
             held: answers::Bounds { requests: 4096, bytes: 32 << 20 },
             connections_max: 16_384,
             once_max: Duration::from_secs(60),
@@ -195,7 +195,7 @@ pub struct Incoming {
     pub reply: Reply,
 }
 
-/// Answers the requests of other nodes.
+/// Responds to the requests of other nodes.
 pub trait Service: Send + Sync + 'static {
     /// Called for one request after the other of a connection; must not wait: work that waits is spawned or queued.
     fn serve(&self, incoming: Incoming);
@@ -206,7 +206,7 @@ pub trait Service: Send + Sync + 'static {
     fn known_generation(&self, _node: i32) -> u32 {
         0
     }
-    /// Whether others should lead what this node could lead, as the others are told with every answer to a ping.
+    /// Whether others should lead what this node could lead, as the others are told with every response to a ping.
     fn steps_back(&self) -> bool;
 
     /// Whether this node does not run its partitions yet; sent with every ping response.
@@ -219,7 +219,7 @@ pub trait Service: Send + Sync + 'static {
         Duration::ZERO
     }
     /// The disk space that this node has for records, if known; sent with every ping response.
-    fn room_bytes(&self) -> Option<u64> {
+    fn free_bytes(&self) -> Option<u64> {
         None
     }
     /// A connection from `host` was refused because it did not authenticate as a node.
@@ -292,24 +292,24 @@ impl Peers {
 
     /// The bytes of appends to `node` that have no response yet.
     pub fn queued_bytes(&self, node: i32) -> usize {
-        self.book.peer(node).map_or(0, |peer| peer.link(Lane::Append).queued_bytes())
+        self.book.peer(node).map_or(0, |peer| peer.channel(Lane::Append).queued_bytes())
     }
 
     /// The disk space that `node` has for records.
-    pub fn room(&self, node: i32) -> room::Room {
-        self.book.peer(node).map(|peer| peer.room.room()).unwrap_or_default()
+    pub fn free_space(&self, node: i32) -> free_space::FreeSpace {
+        self.book.peer(node).map(|peer| peer.free_space.get()).unwrap_or_default()
     }
 
-    /// The least [room](Self::room) among the other nodes in `nodes`, in bytes.
-    pub fn least_room(&self, nodes: &[i32]) -> u64 {
+    /// The least [free space](Self::free_space) among the other nodes in `nodes`, in bytes.
+    pub fn least_free_bytes(&self, nodes: &[i32]) -> u64 {
         let mut least = u64::MAX;
-        self.book.visit(nodes, |peer| least = least.min(peer.room.bytes()));
+        self.book.visit(nodes, |peer| least = least.min(peer.free_space.bytes()));
         least
     }
 
-    /// Deducts `bytes` from the room of `node` until its next report.
-    pub fn use_room(&self, node: i32, bytes: u64) {
-        self.book.visit(&[node], |peer| peer.room.deduct(bytes));
+    /// Deducts `bytes` from the free space of `node` until its next report.
+    pub fn deduct_free_bytes(&self, node: i32, bytes: u64) {
+        self.book.visit(&[node], |peer| peer.free_space.deduct(bytes));
     }
 
     /// What the connections of this node, to peers and to clients, are woken through after a sync.
@@ -371,7 +371,7 @@ impl Peers {
         dial.next().await.ok_or_else(|| dial.into_error())
     }
 
-    /// Sends a request and waits for its answer. `payloads` are those of an Append's entries. The timeout
+    /// Sends a request and waits for its response. `payloads` are those of an Append's entries. The timeout
     /// grows with the time that large requests need on the wire.
     ///
     /// # Errors
@@ -396,7 +396,7 @@ impl Peers {
             }
             _ => None,
         };
-        peer.link(lane).call(request, payloads, timeout).await
+        peer.channel(lane).call(request, payloads, timeout).await
     }
 
     /// Waits, at most for `timeout`, until [`Lane::Relay`] to node `to` is connected. `false` at once if that node is down.
@@ -405,7 +405,7 @@ impl Peers {
         let mut states = self.states();
         let opened = async {
             peer.relay_wanted.cancel();
-            peer.link(Lane::Relay).until_open().await;
+            peer.channel(Lane::Relay).until_open().await;
         };
         tokio::select! {
             biased;
@@ -418,7 +418,7 @@ impl Peers {
     /// One request to whoever listens at an address, over a connection of its own: to join, or to form a cluster.
     ///
     /// # Errors
-    /// [`Error`], with [`NO_NODE`] as long as nobody has answered.
+    /// [`Error`], with [`NO_NODE`] as long as nobody has responded.
     #[boxed]
     pub async fn ask(
         &self,
@@ -426,34 +426,34 @@ impl Peers {
         request: Request,
         timeout: Duration,
     ) -> Result<Response, Error> {
-        let answer = tokio::time::timeout(timeout, caller::ask(self.core(), address, request));
-        answer.await.unwrap_or(Err(Error::Timeout { node: NO_NODE }))
+        let response = tokio::time::timeout(timeout, caller::ask(self.core(), address, request));
+        response.await.unwrap_or(Err(Error::Timeout { node: NO_NODE }))
     }
 
     /// Whether a lane to `node` is connected. A broken connection shows here before the node counts as lost.
     pub fn is_open(&self, node: i32, lane: Lane) -> bool {
-        self.book.peer(node).is_some_and(|peer| peer.link(lane).is_open())
+        self.book.peer(node).is_some_and(|peer| peer.channel(lane).is_open())
     }
 
     /// The lane for metadata entries to `node`: their own once that is connected, and until then that of the partitions.
     pub(crate) fn metadata_lane(&self, node: i32) -> Lane {
         let Some(peer) = self.book.peer(node) else { return Lane::Append };
         peer.metadata_wanted.cancel();
-        if peer.link(Lane::Metadata).is_open() { Lane::Metadata } else { Lane::Append }
+        if peer.channel(Lane::Metadata).is_open() { Lane::Metadata } else { Lane::Append }
     }
 
     /// Whether entries can be sent to `node`, and its process has said that it runs its partitions.
     pub(crate) fn takes_appends(&self, node: i32) -> bool {
         self.book.peer(node).is_some_and(|peer| {
             let started = *peer.started.lock();
-            started.is_some() && started == peer.link(Lane::Append).incarnation()
+            started.is_some() && started == peer.channel(Lane::Append).incarnation()
         })
     }
 
     /// Waits until a lane to `node` is connected; for ever if the node is unknown.
     pub(crate) async fn until_open(&self, node: i32, lane: Lane) {
         match self.book.peer(node) {
-            Some(peer) => peer.link(lane).until_open().await,
+            Some(peer) => peer.channel(lane).until_open().await,
             None => std::future::pending().await,
         }
     }

@@ -5,14 +5,14 @@
 //!
 //! Invariant: recording a batch or marker again changes nothing, whatever was recorded since.
 //!
-//! Not here: the rules (`sequences.rs`), one producer (`entry.rs`), their layout (`table.rs`), their bound (`room.rs`).
+//! Not here: the rules (`sequences.rs`), one producer (`entry.rs`), their layout (`table.rs`), their bound (`budget.rs`).
 
+mod budget;
 pub(crate) mod checkpoint;
 mod entry;
 mod marker_time;
 mod open;
 mod pages;
-mod room;
 mod scratch;
 mod sequences;
 mod table;
@@ -22,12 +22,12 @@ use std::sync::Arc;
 use jangbu_engine::Offset;
 use jangbu_engine::batch::{Header, Marker};
 
+pub use budget::MemoryBudget;
 pub(crate) use entry::Entry;
 use entry::Producer;
 pub(crate) use marker_time::MarkerTime;
 pub(crate) use open::OpenTransaction;
 pub use open::OpenTransactions;
-pub use room::Room;
 use table::Table;
 
 /// Where a batch is that was sent before.
@@ -98,12 +98,12 @@ impl PartialEq for Producers {
 }
 
 impl Producers {
-    pub(crate) fn new(room: Arc<Room>) -> Self {
-        Self { table: Table::new(room), marked: Offset(0) }
+    pub(crate) fn new(budget: Arc<MemoryBudget>) -> Self {
+        Self { table: Table::new(budget), marked: Offset(0) }
     }
 
-    pub(crate) fn room(&self) -> Arc<Room> {
-        self.table.room()
+    pub(crate) fn budget(&self) -> Arc<MemoryBudget> {
+        self.table.budget()
     }
 
     /// A copy of a producer's committed state.

@@ -69,10 +69,10 @@ pub struct Group<L: Log = PartitionLog> {
 
 /// A proposal on its way: resolves once it is durable on a majority and applied here.
 #[derive(Debug)]
-pub struct Proposal(Answer);
+pub struct Proposal(Pending);
 
 #[derive(Debug)]
-enum Answer {
+enum Pending {
     Raft(OneshotReceiverOf<Types, ClientWriteResult<Types>>),
     /// Of a quiesced leader.
     Steady(Receiver),
@@ -81,7 +81,7 @@ enum Answer {
 impl Proposal {
     /// The result, if a quiesced leader has applied it already.
     pub(crate) fn peek(&self) -> Option<Applied> {
-        let Answer::Steady(receiver) = &self.0 else { return None };
+        let Pending::Steady(receiver) = &self.0 else { return None };
         receiver.peek().filter(|applied| !applied.is_nothing())
     }
 }
@@ -102,7 +102,7 @@ impl<L: Log> Proposer<'_, L> {
     ) -> Result<Proposal, Error> {
         let turn = Some(self.turns.take(term));
         let payload = Payload { turn, ..Payload::new(EntryKind::Batch, batch) };
-        Ok(Proposal(Answer::Steady(self.place.propose(self.turns, payload, completion)?)))
+        Ok(Proposal(Pending::Steady(self.place.propose(self.turns, payload, completion)?)))
     }
 }
 
@@ -111,11 +111,11 @@ impl Future for Proposal {
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         let applied = match &mut self.0 {
-            Answer::Raft(answer) => match ready!(Pin::new(answer).poll(cx)) {
-                Ok(answer) => answer.map(|response| response.data).map_err(|_| Error::NotLeader),
+            Pending::Raft(receiver) => match ready!(Pin::new(receiver).poll(cx)) {
+                Ok(written) => written.map(|response| response.data).map_err(|_| Error::NotLeader),
                 Err(_) => Err(Error::Stopped),
             },
-            Answer::Steady(answer) => ready!(Pin::new(answer).poll(cx)),
+            Pending::Steady(receiver) => ready!(Pin::new(receiver).poll(cx)),
         };
         Poll::Ready(match applied {
             // It came to the log out of turn.
@@ -215,8 +215,8 @@ impl<L: Log> Group<L> {
         self.replica.applier.log()
     }
 
-    /// Does something to the settled part of the log; `None` while another replica is sent it.
-    pub(crate) fn with_settled<T>(&self, act: impl FnOnce() -> T) -> Option<T> {
+    /// Does something to the compacted part of the log; `None` while another replica is sent it.
+    pub(crate) fn with_compacted<T>(&self, act: impl FnOnce() -> T) -> Option<T> {
         let _quiet = self.transfers().keep_off()?;
         Some(act())
     }
@@ -370,7 +370,7 @@ impl<L: Log> Group<L> {
             };
             if let Some(place) = steady.place().await {
                 let applied = place.propose(&self.switch.turns, write, &Completion::default())?;
-                return Ok(Proposal(Answer::Steady(applied)));
+                return Ok(Proposal(Pending::Steady(applied)));
             }
         }
     }
@@ -379,9 +379,9 @@ impl<L: Log> Group<L> {
     async fn write_to(&self, raft: Instance<L>, write: Payload) -> Result<Proposal, Error> {
         // The instance may be newer than the caller's check.
         self.renew_lease_of(&raft).await?;
-        let (responder, answer) = ProgressResponder::complete_only();
+        let (responder, receiver) = ProgressResponder::complete_only();
         let written = raft.client_write_ff(write, Some(responder));
-        written.await.map(|()| Proposal(Answer::Raft(answer))).map_err(|_| Error::Stopped)
+        written.await.map(|()| Proposal(Pending::Raft(receiver))).map_err(|_| Error::Stopped)
     }
 
     /// Who leads. `local` only once this replica has applied an entry of its own term, since only
@@ -400,7 +400,7 @@ impl<L: Log> Group<L> {
         matches!(ended, Err(Fatal::StorageError(_) | Fatal::Panicked)) && !raft.is_stopping()
     }
 
-    /// Waits until some replica leads and, if it is this one, may answer. False after `timeout`.
+    /// Waits until some replica leads and, if it is this one, may serve requests. False after `timeout`.
     #[boxed]
     pub async fn wait_for_leader(&self, timeout: Duration) -> bool {
         let ready = || {

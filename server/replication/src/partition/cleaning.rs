@@ -47,7 +47,7 @@ impl Partition {
     }
 
     /// How dirty the log is, and up to where it may be cleaned: to `end`, the first transaction that is open or not indexed,
-    /// or the first record that is younger than `lag_ms`, of those that are not settled.
+    /// or the first record that is younger than `lag_ms`, of those that are not compacted.
     ///
     /// # Errors
     /// [`Error::Log`], [`Error::Stopped`].
@@ -72,7 +72,7 @@ impl Partition {
         self.on_disk(move |_| Ok(partition.kept(until))).await
     }
 
-    /// One step of cleaning; `None` while another replica is sent what is settled, or while that is uploaded and space is not
+    /// One step of cleaning; `None` while another replica is sent what is compacted, or while that is uploaded and space is not
     /// short (`pressed`).
     ///
     /// # Errors

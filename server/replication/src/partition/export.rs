@@ -140,9 +140,9 @@ impl Partition {
     }
 
     pub fn compacted(&self) -> Compacted {
-        self.log.settled().map_or_else(Compacted::default, |settled| Compacted {
-            end: settled.next_offset,
-            bytes: settled.bytes,
+        self.log.settled().map_or_else(Compacted::default, |compacted| Compacted {
+            end: compacted.next_offset,
+            bytes: compacted.bytes,
             cleaned_until: self.log.cleaned_until(),
         })
     }

@@ -2,7 +2,7 @@
 //!
 //! Transactional records enter the index once they are committed, so a lookup first brings it up to the last stable offset.
 //!
-//! Not here: whether this replica may answer ([`Partition::linearize`]), requests and answers (`lookup.rs`).
+//! Not here: whether this replica may respond ([`Partition::linearize`]), requests and responses (`lookup.rs`).
 
 use bytes::Bytes;
 use jangbu_boxed::boxed;
@@ -228,7 +228,7 @@ impl Partition {
     }
 }
 
-/// About what a record takes in an answer.
+/// About what a record takes in a response.
 fn record_bytes(record: &KeyRecord) -> usize {
     let header = |(name, value): &(Bytes, Option<Bytes>)| {
         name.len() + value.as_ref().map_or(0, Bytes::len) + 8

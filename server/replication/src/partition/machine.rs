@@ -5,7 +5,7 @@
 //! - An aborted transaction is in the log's aborted index before the LSO passes its first offset.
 //! - The high watermark and the LSO fall only in a rollback or a restore.
 //! - Producer state may be newer than the applied entry; the open transactions never are. A snapshot at an older boundary
-//!   starts without any: what lies below a boundary is deleted or settled, so it has no aborted or undecided record.
+//!   starts without any: what lies below a boundary is deleted or compacted, so it has no aborted or undecided record.
 //!
 //! Not here: which batches may be proposed (`tables.rs`).
 
@@ -26,7 +26,9 @@ use super::tier::Tier;
 use super::waiters::Waiters;
 use crate::consensus::{Committed, Log, StateMachine};
 use crate::mutation::{self, Mutation};
-use crate::producers::{Described, MarkerTime, OpenTransactions, Refused, Room, Seen, checkpoint};
+use crate::producers::{
+    Described, MarkerTime, MemoryBudget, OpenTransactions, Refused, Seen, checkpoint,
+};
 use jangbu_base::protocol::proto::partition as proto;
 
 /// What applying has reached; shared with the partition.
@@ -49,8 +51,8 @@ pub(super) struct Progress {
 }
 
 impl Progress {
-    pub(super) fn new(room: Arc<Room>) -> Self {
-        Self { tables: Mutex::new(Tables::new(room)), ..Self::default() }
+    pub(super) fn new(budget: Arc<MemoryBudget>) -> Self {
+        Self { tables: Mutex::new(Tables::new(budget)), ..Self::default() }
     }
 
     pub(super) fn high_watermark(&self) -> Offset {
@@ -407,8 +409,8 @@ impl<L: Log> StateMachine for PartitionMachine<L> {
     }
 
     fn restore(&mut self, bytes: &[u8], next_offset: Offset) -> Result<(), String> {
-        let room = self.progress.tables.lock().producers.room();
-        let (producers, stored) = checkpoint::decode(bytes, room)?;
+        let budget = self.progress.tables.lock().producers.budget();
+        let (producers, stored) = checkpoint::decode(bytes, budget)?;
         let open = if stored.position == next_offset.0 {
             OpenTransactions::decode(&stored.open)?
         } else {
@@ -431,7 +433,7 @@ impl<L: Log> StateMachine for PartitionMachine<L> {
         Ok(())
     }
 
-    /// This replica keeps unsettled batches below the snapshot, so it must keep the transactions that they opened too.
+    /// This replica keeps uncompacted batches below the snapshot, so it must keep the transactions that they opened too.
     fn merge(&mut self, snapshot: &[u8], next_offset: Offset) -> Result<(), String> {
         let stored = checkpoint::decode_rest(snapshot)?;
         let start = Offset(stored.log_start).max(self.owed_start.unwrap_or_default());

@@ -14,7 +14,9 @@ use jangbu_engine::{Offset, Term};
 
 use super::guards::{Guard, Guards, Validity};
 use crate::mutation::{self, Mutation};
-use crate::producers::{Entry, MarkerTime, OpenTransactions, Producers, Refused, Room, Seen};
+use crate::producers::{
+    Entry, MarkerTime, MemoryBudget, OpenTransactions, Producers, Refused, Seen,
+};
 
 /// What to do with a batch, given also what is in flight.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -89,8 +91,8 @@ fn admit(
 }
 
 impl Tables {
-    pub(super) fn new(room: Arc<Room>) -> Self {
-        Self { producers: Producers::new(room), ..Self::default() }
+    pub(super) fn new(budget: Arc<MemoryBudget>) -> Self {
+        Self { producers: Producers::new(budget), ..Self::default() }
     }
 
     /// Starts again from a checkpoint.

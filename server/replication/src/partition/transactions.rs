@@ -149,7 +149,7 @@ impl<L: Log> Partition<L> {
     /// [`Partition::read_committed`] over two functions. `read(until)` gives batches from `from` on.
     /// `list(end)` gives the aborted transactions that overlap `from..end`.
     ///
-    /// Settling drops an aborted transaction from the log and from the index. Batches that were read before that must not be
+    /// Compaction drops an aborted transaction from the log and from the index. Batches that were read before that must not be
     /// paired with a list from after it.
     pub(crate) async fn read_committed_with<R, A>(
         &self,

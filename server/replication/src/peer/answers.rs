@@ -1,8 +1,8 @@
-//! The answers of one connection that another node opened: what was taken in, and what is to be written.
+//! The responses of one connection that another node opened: what was taken in, and what is to be written.
 //!
 //! Invariants:
-//! - Each request is answered once, with an error when its [`Reply`] is dropped.
-//! - A request counts as held until its answer has been written, so that a node that does not read its answers is not
+//! - Each request gets one response, with an error when its [`Reply`] is dropped.
+//! - A request counts as held until its response has been written, so that a node that does not read its responses is not
 //!   read from either.
 
 use std::collections::VecDeque;
@@ -17,30 +17,30 @@ use super::frame::{self, Frame};
 use super::writer::Source;
 use jangbu_base::protocol::proto::peer::{Receiving, Response, response};
 
-/// How much of one connection may be taken in and not yet answered.
+/// How much of one connection may be taken in and awaiting a response.
 #[derive(Debug, Clone, Copy)]
 pub struct Bounds {
     pub requests: usize,
     pub bytes: usize,
 }
 
-/// What is held, and the answers to be written.
+/// What is held, and the responses to be written.
 #[derive(Debug)]
-pub(super) struct Answers {
+pub(super) struct Responses {
     bounds: Bounds,
     inner: Mutex<Inner>,
     changed: Notify,
-    room: Notify,
+    released: Notify,
 }
 
 #[derive(Debug, Default)]
 struct Inner {
-    /// Answers with the bytes of their requests.
+    /// Responses, with the bytes of their requests.
     queue: VecDeque<(Frame, usize)>,
     /// The latest notice that is not written yet.
     notice: Option<Frame>,
     held: Count,
-    /// Those of `held` whose answers are being written.
+    /// Those of `held` whose responses are being written.
     writing: Count,
     closed: bool,
 }
@@ -51,42 +51,42 @@ struct Count {
     bytes: usize,
 }
 
-impl Answers {
+impl Responses {
     pub(super) fn new(bounds: Bounds) -> Arc<Self> {
-        let (changed, room) = (Notify::new(), Notify::new());
-        Arc::new(Self { bounds, inner: Mutex::default(), changed, room })
+        let (changed, released) = (Notify::new(), Notify::new());
+        Arc::new(Self { bounds, inner: Mutex::default(), changed, released })
     }
 
     /// Waits until a request of `bytes` may be taken in. One that is larger than the bound is taken in alone.
-    pub(super) async fn make_room(self: &Arc<Self>, bytes: usize) -> Room {
+    pub(super) async fn reserve(self: &Arc<Self>, bytes: usize) -> Slot {
         loop {
-            if self.take_room(bytes) {
-                return Room { answers: Arc::clone(self), bytes };
+            if self.try_reserve(bytes) {
+                return Slot { responses: Arc::clone(self), bytes };
             }
-            self.room.notified().await;
+            self.released.notified().await;
         }
     }
 
-    fn take_room(&self, bytes: usize) -> bool {
+    fn try_reserve(&self, bytes: usize) -> bool {
         let mut inner = self.inner.lock();
         let held = inner.held;
-        let room = held.requests < self.bounds.requests
+        let has_capacity = held.requests < self.bounds.requests
             && (held.requests == 0 || held.bytes + bytes <= self.bounds.bytes);
-        if room {
+        if has_capacity {
             inner.held.requests += 1;
             inner.held.bytes += bytes;
         }
-        room
+        has_capacity
     }
 
-    /// Waits until everything taken in has been answered.
+    /// Waits until everything taken in has a response.
     pub(super) async fn idle(&self) {
         while self.inner.lock().held.requests > 0 {
-            self.room.notified().await;
+            self.released.notified().await;
         }
     }
 
-    /// The connection has ended: answers go nowhere from now on.
+    /// The connection has ended: responses go nowhere from now on.
     pub(super) fn close(&self) {
         let mut inner = self.inner.lock();
         inner.closed = true;
@@ -111,7 +111,7 @@ impl Answers {
     }
 }
 
-impl Source for Answers {
+impl Source for Responses {
     fn take(&self, chunks: &mut VecDeque<Bytes>) {
         let mut inner = self.inner.lock();
         let inner = &mut *inner;
@@ -129,7 +129,7 @@ impl Source for Answers {
         inner.held.requests -= writing.requests;
         inner.held.bytes -= writing.bytes;
         drop(inner);
-        self.room.notify_one();
+        self.released.notify_one();
     }
 
     fn changed(&self) -> &Notify {
@@ -137,42 +137,42 @@ impl Source for Answers {
     }
 }
 
-/// Room for one request.
+/// Capacity for one request.
 #[derive(Debug)]
-pub(super) struct Room {
-    answers: Arc<Answers>,
+pub(super) struct Slot {
+    responses: Arc<Responses>,
     bytes: usize,
 }
 
-impl Room {
-    /// The reply to the request that was read into the room.
+impl Slot {
+    /// The reply to the request that was read into the slot.
     pub(super) fn reply(self, sequence: u64) -> Reply {
-        Reply { answers: self.answers, sequence, request_bytes: self.bytes, open: true }
+        Reply { responses: self.responses, sequence, request_bytes: self.bytes, open: true }
     }
 }
 
-/// Answers one request; dropping it answers with an error.
+/// Responds to one request; dropping it responds with an error.
 #[derive(Debug)]
 pub struct Reply {
-    answers: Arc<Answers>,
+    responses: Arc<Responses>,
     sequence: u64,
     request_bytes: usize,
     open: bool,
 }
 
 impl Reply {
-    /// Answers, or says why the request was not carried out.
+    /// Responds, or says why the request was not carried out.
     pub fn send(mut self, response: Result<response::Body, String>) {
-        self.answer(response);
+        self.respond(response);
     }
 
-    fn answer(&mut self, response: Result<response::Body, String>) {
+    fn respond(&mut self, response: Result<response::Body, String>) {
         if !std::mem::take(&mut self.open) {
             return;
         }
         let frame = encode(self.sequence, response);
         match frame.or_else(|reason| encode(self.sequence, Err(reason))) {
-            Ok(frame) => self.answers.push(frame, self.request_bytes),
+            Ok(frame) => self.responses.push(frame, self.request_bytes),
             Err(error) => {
                 jangbu_log::error!(%error, "failed to encode the response to a peer request")
             }
@@ -182,7 +182,7 @@ impl Reply {
 
 impl Drop for Reply {
     fn drop(&mut self) {
-        self.answer(Err("the request was dropped without a response".to_owned()));
+        self.respond(Err("the request was dropped without a response".to_owned()));
     }
 }
 

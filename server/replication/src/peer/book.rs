@@ -71,7 +71,7 @@ impl Core {
         *self.service.lock() = Some(Arc::downgrade(service));
     }
 
-    /// A node has answered.
+    /// A node has responded.
     pub(super) fn found(&self, peer: &Peer, incarnation: u64, version: u32, holds_version: bool) {
         let known = self.states.borrow().get(&peer.node).copied();
         let same = known.filter(|state| state.incarnation == incarnation);
@@ -101,7 +101,7 @@ impl Core {
         }
     }
 
-    /// A node does not answer any more.
+    /// A node does not respond any more.
     pub(super) fn lost(&self, peer: &Peer) {
         if self.change(peer, |state| PeerState { alive: false, ..state }) {
             self.lost.lock().insert(peer.node, Instant::now());
@@ -209,7 +209,7 @@ impl Book {
         let states = Arc::clone(&self.core.states.borrow());
         let older = states.iter().filter(|(_, state)| state.version < version);
         for peer in older.filter_map(|(node, _)| self.peer(*node)) {
-            peer.links.iter().for_each(|link| link.abort.notify_waiters());
+            peer.channels.iter().for_each(|channel| channel.abort.notify_waiters());
         }
     }
 
@@ -229,7 +229,7 @@ impl Book {
         let before = before.unwrap_or_else(|| peer.registered());
         if routes.announced(node).is_some_and(|announced| announced != before) {
             jangbu_log::info!(node, address, before, "peer announced a new address");
-            peer.links.iter().for_each(|link| link.abort.notify_waiters());
+            peer.channels.iter().for_each(|channel| channel.abort.notify_waiters());
         }
         peer.redial();
     }

@@ -6,7 +6,7 @@
 //!   └───────────────┴───────────────────┘
 //! ```
 //!
-//! A node is alive from its welcome on. It is not alive any more when no ping was answered for as long as
+//! A node is alive from its welcome on. It is not alive any more when no ping got a response for as long as
 //! [`Settings::silence_max`](super::Settings), or when its connection was lost and the next attempt fails.
 
 use std::pin::pin;
@@ -21,11 +21,11 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::book::Core;
+use super::channel::Channel;
 use super::connect::{Connection, Failure, connect};
 use super::frame::{self, Reader};
+use super::free_space::Account;
 use super::handshake::{self, Other};
-use super::link::Link;
-use super::room::Account;
 use super::status::Received;
 use super::transfer::{DELAY_MAX, Meter};
 use super::{Error, Lane, NO_NODE, Request, Response, pings, writer};
@@ -48,7 +48,7 @@ pub(super) struct Peer {
     pub(super) address: Mutex<String>,
     /// Makes the attempts in progress start over.
     redial: Notify,
-    pub(super) links: [Link; 5],
+    pub(super) channels: [Channel; 5],
     /// Cancelled to have the relay lane connected.
     pub(super) relay_wanted: CancellationToken,
     /// The same for the metadata lane.
@@ -63,7 +63,7 @@ pub(super) struct Peer {
     pub(super) lookups: Semaphore,
     /// From its last ping response.
     pub(super) sync_latency: Mutex<Duration>,
-    pub(super) room: Account,
+    pub(super) free_space: Account,
     pub(super) round_trip: Mutex<Duration>,
     pub(super) status: Mutex<Option<Received>>,
     /// Ends the tasks of the lanes.
@@ -82,7 +82,7 @@ impl Peer {
             node,
             address: Mutex::new(address),
             redial: Notify::new(),
-            links: [(); 5].map(|()| Link::new(node, bounds)),
+            channels: [(); 5].map(|()| Channel::new(node, bounds)),
             relay_wanted: CancellationToken::new(),
             metadata_wanted: CancellationToken::new(),
             started: Mutex::default(),
@@ -90,7 +90,7 @@ impl Peer {
             congested_until: Mutex::new(Instant::now()),
             lookups: Semaphore::new(LOOKUPS_MAX),
             sync_latency: Mutex::default(),
-            room: Account::default(),
+            free_space: Account::default(),
             round_trip: Mutex::default(),
             status: Mutex::default(),
             stop: CancellationToken::new(),
@@ -104,8 +104,8 @@ impl Peer {
         peer
     }
 
-    pub(super) fn link(&self, lane: Lane) -> &Link {
-        &self.links[lane as usize]
+    pub(super) fn channel(&self, lane: Lane) -> &Channel {
+        &self.channels[lane as usize]
     }
 
     pub(super) fn registered(&self) -> String {
@@ -131,15 +131,15 @@ impl Peer {
     /// Closes all lanes for good.
     pub(super) fn stop(&self, reason: &str) {
         self.stop.cancel();
-        for link in &self.links {
-            link.close(reason);
+        for channel in &self.channels {
+            channel.close(reason);
         }
     }
 
     /// Attempts to connect are made at once.
     pub(super) fn retry(&self) {
-        for link in &self.links {
-            link.retry.notify_waiters();
+        for channel in &self.channels {
+            channel.retry.notify_waiters();
         }
     }
 
@@ -169,11 +169,11 @@ impl Keeper {
     async fn run(self) {
         self.peer.stop.run_until_cancelled(self.keep()).await;
         // Whoever stopped it has closed the link too, but it may have been opened again since.
-        self.link().close("the connection was abandoned");
+        self.channel().close("the connection was abandoned");
     }
 
-    fn link(&self) -> &Link {
-        self.peer.link(self.lane)
+    fn channel(&self) -> &Channel {
+        self.peer.channel(self.lane)
     }
 
     fn is_heartbeat(&self) -> bool {
@@ -192,7 +192,7 @@ impl Keeper {
         let (mut patient, mut brief) = (true, false);
         loop {
             // From here on, so that none is missed during the attempt.
-            let retry = self.link().retry.notified();
+            let retry = self.channel().retry.notified();
             let mut wait = backoff;
             match self.attempt(patient).await {
                 Ok(connection) => {
@@ -219,7 +219,7 @@ impl Keeper {
     /// Tries to connect. While it is `patient`, requests wait for that, for a moment.
     async fn attempt(&self, patient: bool) -> Result<Connection, String> {
         if patient {
-            self.link().connecting();
+            self.channel().connecting();
         }
         let settings = &self.core.settings;
         let mut attempt = pin!(self.connect());
@@ -234,7 +234,7 @@ impl Keeper {
                 biased;
                 connected = &mut attempt => return connected,
                 () = &mut patience, if waiting => {
-                    self.link().close("the connection is not established yet");
+                    self.channel().close("the connection is not established yet");
                     waiting = false;
                 }
                 () = &mut silence, if listening => {
@@ -258,7 +258,7 @@ impl Keeper {
     }
 
     fn failed(&self, reason: &str) {
-        self.link().close(reason);
+        self.channel().close(reason);
         if self.is_heartbeat() {
             self.core.lost(&self.peer);
             self.peer.log_once(reason);
@@ -268,13 +268,13 @@ impl Keeper {
     /// Uses a connection until it ends.
     async fn use_up(&self, connection: Connection) {
         let Connection { mut input, mut output, other, round_trip } = connection;
-        let abort = self.link().abort.notified();
+        let abort = self.channel().abort.notified();
         let (peer, lane) = (Arc::clone(&self.peer), self.lane);
         input.measure(Meter::new(move |delay| {
-            peer.link(lane).note_transfer();
+            peer.channel(lane).note_transfer();
             peer.note_congestion(delay);
         }));
-        self.link().open(other.incarnation);
+        self.channel().open(other.incarnation);
         if self.is_heartbeat() {
             *self.peer.round_trip.lock() = round_trip;
             self.found(&other);
@@ -283,24 +283,24 @@ impl Keeper {
         let compresses = || may_compress && self.peer.is_distant.load(Ordering::Relaxed);
         let reason = tokio::select! {
             reason = self.read(&mut input) => reason,
-            error = writer::run(&mut output, self.link(), compresses) => format!("write failed: {error}"),
+            error = writer::run(&mut output, self.channel(), compresses) => format!("write failed: {error}"),
             () = self.listen(&other) => "the connection is silent".to_owned(),
             () = abort => "the peer is not responding".to_owned(),
         };
-        self.link().close(&reason);
+        self.channel().close(&reason);
         jangbu_log::debug!(node = self.peer.node, lane = ?self.lane, reason, "peer connection closed");
     }
 
-    /// Takes answers until the connection ends; why it did.
+    /// Takes responses until the connection ends; why it did.
     async fn read(&self, input: &mut Reader<ReadHalf>) -> String {
         loop {
             match input.response().await {
                 Ok(Some((0, Ok(Response::Receiving(notice))))) => {
-                    self.link().note_transfer();
+                    self.channel().note_transfer();
                     self.peer.note_congestion(Duration::from_millis(notice.delay_ms.into()));
                 }
-                Ok(Some((sequence, answer))) => {
-                    if !self.link().answered(sequence, answer) {
+                Ok(Some((sequence, result))) => {
+                    if !self.channel().complete(sequence, result) {
                         let reason = format!("received a response to unknown request {sequence}");
                         self.peer.log_once(&reason);
                         return reason;
@@ -322,16 +322,16 @@ impl Keeper {
         *self.peer.heard.lock() = Instant::now();
         self.core.found(&self.peer, other.incarnation, other.version, other.holds_version);
         for lane in OTHER_LANES {
-            self.peer.link(lane).retry.notify_waiters();
+            self.peer.channel(lane).retry.notify_waiters();
         }
         self.peer.causes.lock().clear();
     }
 
-    /// The node does not answer: its connections may be those of a machine that is gone.
+    /// The node does not respond: its connections may be those of a machine that is gone.
     fn silent(&self) {
         self.core.lost(&self.peer);
         for lane in OTHER_LANES {
-            self.peer.link(lane).abort.notify_waiters();
+            self.peer.channel(lane).abort.notify_waiters();
         }
     }
 
@@ -341,7 +341,7 @@ impl Keeper {
             pings::exchange_status(&self.core, &self.peer, other.incarnation).await;
             self.silent();
         } else {
-            pings::keep_alive(&self.core, &self.peer, self.link()).await;
+            pings::keep_alive(&self.core, &self.peer, self.channel()).await;
         }
     }
 }
@@ -369,7 +369,7 @@ pub(super) async fn ask(core: &Core, address: &str, request: Request) -> Result<
         response = input.response().await;
     }
     match response {
-        Ok(Some((_, answer))) => answer.map_err(|reason| Error::Refused { node, reason }),
+        Ok(Some((_, result))) => result.map_err(|reason| Error::Refused { node, reason }),
         Ok(None) => {
             Err(unreachable("the peer closed the connection without a response".to_owned()))
         }

@@ -37,7 +37,7 @@ pub(super) struct Connection {
 
 /// Why there is no connection.
 pub(super) enum Failure {
-    /// Nobody answered.
+    /// Nobody responded.
     Unreachable(String),
     /// A handshake did not finish in time.
     Late(String),

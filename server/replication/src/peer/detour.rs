@@ -148,7 +148,7 @@ impl Peers {
         }
         let is_impaired = |node| {
             self.book.peer(node).is_some_and(|peer| {
-                peer.congestion() > QUEUE_TIME_MAX || peer.link(Lane::Control).is_closed()
+                peer.congestion() > QUEUE_TIME_MAX || peer.channel(Lane::Control).is_closed()
             })
         };
         if !is_impaired(to) || matches!(request, Request::Append(_)) {

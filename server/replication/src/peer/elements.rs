@@ -24,7 +24,7 @@ pub(super) const OF_REQUEST: &[&[u32]] = &[
 /// Those of a `Response`: results of heartbeats, addresses of peers and copies for a repair.
 pub(super) const OF_RESPONSE: &[&[u32]] = &[&[5, 1], &[10, 4], &[10, 73], &[30, 1], &[61, 1]];
 
-/// Whether an answer about keys can be decoded.
+/// Whether a response about keys can be decoded.
 pub fn bounded_keys(message: &[u8]) -> bool {
     count_keys(message).is_some_and(|total| total <= ELEMENTS_MAX)
 }

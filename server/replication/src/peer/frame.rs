@@ -53,7 +53,7 @@ const UNCOVERED: u32 = 1 << 31;
 const BATCH_KIND: u32 = 1;
 /// Bytes read ahead at most when a frame is small.
 const READ_AHEAD_BYTES: usize = 16 << 10;
-/// Room made for bytes that have not arrived; beyond it, as many as have.
+/// Space allocated for bytes that have not arrived; beyond it, as many as have.
 const GROW_BYTES: usize = 1 << 20;
 
 /// Why a connection cannot go on.
@@ -294,7 +294,7 @@ impl<R: AsyncRead + Unpin> Reader<R> {
     ///
     /// # Errors
     /// [`Error`]
-    pub(super) async fn response(&mut self) -> Result<Option<(u64, Answer)>, Error> {
+    pub(super) async fn response(&mut self) -> Result<Option<(u64, CallResult)>, Error> {
         let Some(length) = self.next_length().await? else { return Ok(None) };
         decode_response(self.body(length).await?).map(Some)
     }
@@ -306,16 +306,16 @@ fn ended() -> Error {
 }
 
 /// What a response says: its body, or why the request was not carried out.
-pub(super) type Answer = Result<response::Body, String>;
+pub(super) type CallResult = Result<response::Body, String>;
 
-fn decode_response(body: Bytes) -> Result<(u64, Answer), Error> {
+fn decode_response(body: Bytes) -> Result<(u64, CallResult), Error> {
     let response: Response = decode(body, elements::OF_RESPONSE)?;
-    let answer = match response.body {
+    let result = match response.body {
         _ if !response.error.is_empty() => Err(response.error),
         Some(body) => Ok(body),
         None => Err("the response type is unknown to this version".to_owned()),
     };
-    Ok((response.sequence, answer))
+    Ok((response.sequence, result))
 }
 
 /// A request's sequence, body and payloads. A body that this version does not know is `None`.

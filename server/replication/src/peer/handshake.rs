@@ -108,7 +108,7 @@ pub(super) fn hello(identity: &Identity, to: i32, lane: u32) -> Hello {
     }
 }
 
-/// The answer to a hello.
+/// The response to a hello.
 pub(super) fn welcome(identity: &Identity, refused: String) -> Welcome {
     Welcome {
         refused,

@@ -5,7 +5,7 @@
 //!   the place of the former one, and only when that is not read any more.
 //! - Connections, the time of a handshake, and what a connection has taken in are bounded.
 //! - With peer credentials, connections in their handshake hold a bounded share of the slots and give way to new ones.
-//! - Pings are answered here, so that a node is alive as long as its process is.
+//! - Pings get a response here, so that a node is alive as long as its process is.
 
 use std::collections::{BTreeSet, HashMap};
 use std::net::SocketAddr;
@@ -22,7 +22,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::accept::{Rejected, authenticate};
-use super::answers::{Answers, Reply};
+use super::answers::{Reply, Responses};
 use super::book::Core;
 use super::causes::Causes;
 use super::frame::{self, Reader};
@@ -82,7 +82,7 @@ impl Drop for Place<'_> {
     }
 }
 
-/// Takes connections of other nodes until `draining`, and returns when what was taken in has been answered.
+/// Takes connections of other nodes until `draining`, and returns when what was taken in has a response.
 #[boxed]
 pub async fn serve(
     listener: TcpListener,
@@ -290,7 +290,7 @@ impl Host {
         (tokens.clone(), places.insert(key, tokens))
     }
 
-    /// Answers requests until the connection ends.
+    /// Responds to requests until the connection ends.
     async fn converse(
         &self,
         input: &mut Reader<ReadHalf>,
@@ -299,8 +299,8 @@ impl Host {
         place: Option<Place<'_>>,
     ) -> Result<(), Closed> {
         let settings = &self.core.settings;
-        let answers = Answers::new(settings.held);
-        let (notices, peers) = (Arc::clone(&answers), self.peers.clone());
+        let responses = Responses::new(settings.held);
+        let (notices, peers) = (Arc::clone(&responses), self.peers.clone());
         let node = other.node;
         input.measure(Meter::new(move |delay| {
             peers.book.peer(node).inspect(|peer| peer.note_congestion(delay));
@@ -313,39 +313,39 @@ impl Host {
             }
         };
         let responding = async {
-            self.core.doorbell.around(pin!(writer::run(output, &*answers, || false))).await
+            self.core.doorbell.around(pin!(writer::run(output, &*responses, || false))).await
         };
         let ended = tokio::select! {
-            ended = self.read(input, &answers, other) => ended,
+            ended = self.read(input, &responses, other) => ended,
             error = responding => Err(Closed::Frame(error.into())),
             () = over => Ok(()),
             () = self.draining.cancelled() => {
-                // What was taken in is still answered.
-                let answered = async {
+                // What was taken in still gets a response.
+                let drained = async {
                     tokio::select! {
-                        _ = writer::run(output, &*answers, || false) => {}
-                        () = answers.idle() => {}
+                        _ = writer::run(output, &*responses, || false) => {}
+                        () = responses.idle() => {}
                     }
                 };
-                let _ = timeout(settings.drain_max, answered).await;
+                let _ = timeout(settings.drain_max, drained).await;
                 Ok(())
             }
         };
         drop(place);
-        answers.close();
+        responses.close();
         ended
     }
 
     async fn read(
         &self,
         input: &mut Reader<ReadHalf>,
-        answers: &Arc<Answers>,
+        responses: &Arc<Responses>,
         other: &Other,
     ) -> Result<(), Closed> {
         while let Some(length) = input.next_length().await? {
-            let room = answers.make_room(length).await;
+            let slot = responses.reserve(length).await;
             let (sequence, request, payloads) = frame::decode_request(input.body(length).await?)?;
-            let reply = room.reply(sequence);
+            let reply = slot.reply(sequence);
             let Some(request) = request else {
                 reply.send(Err("the request type is unknown to this version".to_owned()));
                 continue;
@@ -355,7 +355,7 @@ impl Host {
         Ok(())
     }
 
-    /// Answers a request, or hands it to the service.
+    /// Responds to a request, or hands it to the service.
     fn take(
         &self,
         other: &Other,
@@ -375,7 +375,7 @@ impl Host {
                 let steps_back = self.service.steps_back();
                 let sync_ms =
                     self.service.sync_latency().as_millis().try_into().unwrap_or(u32::MAX);
-                let room_bytes = self.service.room_bytes();
+                let room_bytes = self.service.free_bytes();
                 self.core.past.observe(other.node, ping.run);
                 let (run, is_starting) = (self.core.past.run(), self.service.is_starting());
                 let pong = Pong { steps_back, sync_ms, room_bytes, status, run, is_starting };

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 
-use super::answers::{Answers, Bounds, Reply};
+use super::answers::{Bounds, Reply, Responses};
 use super::frame::{self, Reader};
 use super::writer::Source;
 use super::{Request, Response};
@@ -26,17 +26,17 @@ pub(crate) fn arrive(
     Ok((request.ok_or("no request at all")?, payloads))
 }
 
-/// What is answered to one request.
-pub(crate) struct Answered(Arc<Answers>);
+/// Receives the response to one request.
+pub(crate) struct ReplyReceiver(Arc<Responses>);
 
-/// A reply, and what is answered with it.
-pub(crate) async fn reply() -> (Reply, Answered) {
-    let answers = Answers::new(Bounds { requests: 1, bytes: 1 });
-    let reply = answers.make_room(1).await.reply(1);
-    (reply, Answered(answers))
+/// A reply, and the receiver of its response.
+pub(crate) async fn reply() -> (Reply, ReplyReceiver) {
+    let responses = Responses::new(Bounds { requests: 1, bytes: 1 });
+    let reply = responses.reserve(1).await.reply(1);
+    (reply, ReplyReceiver(responses))
 }
 
-impl Answered {
+impl ReplyReceiver {
     /// Waits for it.
     pub(crate) async fn get(self) -> Result<Response, String> {
         let mut chunks = VecDeque::new();
@@ -48,8 +48,8 @@ impl Answered {
             self.0.changed().notified().await;
         }
         let bytes: Vec<u8> = chunks.iter().flatten().copied().collect();
-        let answer = Reader::new(&bytes[..], frame::FRAME_BYTES_MAX).response().await;
-        let (_, answer) = answer.map_err(|error| error.to_string())?.ok_or("no answer at all")?;
-        answer
+        let result = Reader::new(&bytes[..], frame::FRAME_BYTES_MAX).response().await;
+        let (_, result) = result.map_err(|error| error.to_string())?.ok_or("no response at all")?;
+        result
     }
 }

@@ -8,7 +8,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::book::Core;
 use super::caller::Peer;
-use super::link::Link;
+use super::channel::Channel;
 use super::{Error, Lane, Request, Response};
 use jangbu_base::protocol::proto::peer::Ping;
 
@@ -33,14 +33,14 @@ fn slowdown(core: &Core, peer: &Peer) -> u32 {
 
 /// Returns when the peer no longer responds.
 pub(super) async fn exchange_status(core: &Core, peer: &Peer, incarnation: u64) {
-    let (interval, link) = (core.settings.ping_interval, peer.link(Lane::Heartbeat));
+    let (interval, channel) = (core.settings.ping_interval, peer.channel(Lane::Heartbeat));
     loop {
         let claims_seen = Some(peer.status.lock().as_ref().map_or(0, |it| it.table.version));
         let limit =
             core.settings.silence_max.saturating_sub(interval) + 2 * *peer.round_trip.lock();
         let sent = Instant::now();
         let request = Request::Ping(Ping { claims_seen, run: core.past.run() });
-        let mut ping = pin!(link.call(request, Vec::new(), UNLIMITED));
+        let mut ping = pin!(channel.call(request, Vec::new(), UNLIMITED));
         let mut response = timeout(limit, &mut ping).await;
         while response.is_err() && !peer.congestion().is_zero() && sent.elapsed() < CONGESTION_MAX {
             response = timeout(peer.congestion(), &mut ping).await;
@@ -52,7 +52,7 @@ pub(super) async fn exchange_status(core: &Core, peer: &Peer, incarnation: u64) 
         match response {
             Ok(Ok(Response::Pong(pong))) => {
                 *peer.sync_latency.lock() = Duration::from_millis(pong.sync_ms.into());
-                peer.room.report(pong.room_bytes);
+                peer.free_space.report(pong.room_bytes);
                 if let Some(status) = pong.status {
                     peer.status.lock().get_or_insert_default().update(status, &core.changed_claims);
                 }
@@ -69,18 +69,18 @@ pub(super) async fn exchange_status(core: &Core, peer: &Peer, incarnation: u64) 
     }
 }
 
-/// Returns when nothing arrives on `link` although a ping is outstanding.
-pub(super) async fn keep_alive(core: &Core, peer: &Peer, link: &Link) {
+/// Returns when nothing arrives on `channel` although a ping is outstanding.
+pub(super) async fn keep_alive(core: &Core, peer: &Peer, channel: &Channel) {
     loop {
-        let responses = link.responses();
+        let responses = channel.responses();
         sleep(IDLE * slowdown(core, peer)).await;
-        if link.responses() != responses {
+        if channel.responses() != responses {
             continue;
         }
-        let mut ping = pin!(link.call(Request::Ping(Ping::default()), Vec::new(), UNLIMITED));
+        let mut ping = pin!(channel.call(Request::Ping(Ping::default()), Vec::new(), UNLIMITED));
         // Counted in steps, so that a pause of this process does not count.
         let mut silent = Duration::ZERO;
-        while timeout(IDLE, &mut ping).await.is_err() && link.responses() == responses {
+        while timeout(IDLE, &mut ping).await.is_err() && channel.responses() == responses {
             silent += IDLE;
             // A peer stops reading while its disk is behind.
             let latency = *peer.sync_latency.lock() + *peer.round_trip.lock();

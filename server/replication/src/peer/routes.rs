@@ -89,8 +89,8 @@ impl Routes {
 
     fn update(&self, node: i32, change: impl FnOnce(&mut Route) -> bool) -> bool {
         let mut routes = self.0.lock();
-        let has_room = routes.len() < NODES_MAX || routes.contains_key(&node);
-        has_room && change(routes.entry(node).or_default())
+        let has_capacity = routes.len() < NODES_MAX || routes.contains_key(&node);
+        has_capacity && change(routes.entry(node).or_default())
     }
 }
 

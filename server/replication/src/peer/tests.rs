@@ -1,4 +1,4 @@
-//! Nodes over loopback: requests and answers, who is refused, and what becomes known of nodes that go and come.
+//! Nodes over loopback: requests and responses, who is refused, and what becomes known of nodes that go and come.
 //!
 //! No test depends on how long something takes: what happens sooner or later is awaited.
 
@@ -194,24 +194,24 @@ async fn waits<F: Future>(call: &mut Pin<Box<F>>) {
 }
 
 #[tokio::test]
-async fn nodes_answer_each_other_on_every_lane() {
+async fn nodes_respond_to_each_other_on_every_lane() {
     let (mut one, mut two) = pair(settings()).await;
     two.knows(&[&one]);
     for lane in LANES {
-        let answer = async {
+        let responding = async {
             let incoming = two.next().await;
             assert_eq!((incoming.from, number(&incoming.request)), (1, 7));
             incoming.reply.send(Ok(forwarded(8)));
         };
-        let (answered, ()) = tokio::join!(one.call(2, lane, 7), answer);
-        assert_eq!(answered, Ok(forwarded(8)));
-        let answer = async {
+        let (response, ()) = tokio::join!(one.call(2, lane, 7), responding);
+        assert_eq!(response, Ok(forwarded(8)));
+        let responding = async {
             let incoming = one.next().await;
             assert_eq!((incoming.from, number(&incoming.request)), (2, 9));
             incoming.reply.send(Ok(forwarded(10)));
         };
-        let (answered, ()) = tokio::join!(two.call(1, lane, 9), answer);
-        assert_eq!(answered, Ok(forwarded(10)));
+        let (response, ()) = tokio::join!(two.call(1, lane, 9), responding);
+        assert_eq!(response, Ok(forwarded(10)));
     }
 }
 
@@ -223,21 +223,21 @@ async fn requests_arrive_in_the_order_of_their_calls_also_while_the_connection_i
         calls.push(begin(one.call(2, Lane::Append, number)).await);
     }
     let drive = futures_util::future::join_all(calls);
-    let answer = async {
+    let responding = async {
         for expected in 0..2_000 {
             let incoming = two.next().await;
             assert_eq!(number(&incoming.request), expected);
             incoming.reply.send(Ok(forwarded(expected)));
         }
     };
-    let (answers, ()) = tokio::join!(drive, answer);
-    for (index, answer) in answers.into_iter().enumerate() {
-        assert_eq!(answer, Ok(forwarded(index as u64)));
+    let (responses, ()) = tokio::join!(drive, responding);
+    for (index, response) in responses.into_iter().enumerate() {
+        assert_eq!(response, Ok(forwarded(index as u64)));
     }
 }
 
 #[tokio::test]
-async fn answers_come_back_to_their_requests_in_any_order() {
+async fn responses_come_back_to_their_requests_in_any_order() {
     let (one, mut two) = pair(settings()).await;
     let first = begin(one.call(2, Lane::Control, 1)).await;
     let second = begin(one.call(2, Lane::Control, 2)).await;
@@ -273,7 +273,7 @@ async fn large_payloads_arrive_whole_and_lie_where_the_frame_was_read() {
 }
 
 #[tokio::test]
-async fn a_request_that_was_dropped_is_answered_with_an_error() {
+async fn a_request_that_was_dropped_gets_an_error_response() {
     let (one, mut two) = pair(settings()).await;
     let call = begin(one.call(2, Lane::Control, 1)).await;
     drop(two.next().await);
@@ -297,12 +297,12 @@ async fn whoever_listens_at_an_address_can_be_asked() {
     let mut two = Node::start(identity(2), settings()).await;
     let address = two.address.clone();
     let ask = begin(one.ask(&address, Request::Join(Join::default()), LONG)).await;
-    let answer = async {
+    let responding = async {
         let incoming = two.next().await;
         assert_eq!((incoming.from, incoming.request), (NO_NODE, Request::Join(Join::default())));
         incoming.reply.send(Ok(Response::Joined(Joined { node: 9, ..Joined::default() })));
     };
-    let (joined, ()) = tokio::join!(ask, answer);
+    let (joined, ()) = tokio::join!(ask, responding);
     assert_eq!(joined, Ok(Response::Joined(Joined { node: 9, ..Joined::default() })));
 }
 
@@ -317,13 +317,13 @@ async fn a_node_that_has_joined_is_let_in_under_its_new_identity() {
     assert!(matches!(refused, Err(Error::Refused { .. })), "{refused:?}");
     one.peers.identify(1, "beans".to_owned());
     let call = begin(one.peers.call(2, Lane::Control, transfer(), Vec::new(), LONG)).await;
-    let answer = async {
+    let responding = async {
         let incoming = two.next().await;
         assert_eq!(incoming.from, 1);
         incoming.reply.send(Ok(Response::Transferred(Transferred { accepted: true })));
     };
-    let (answered, ()) = tokio::join!(call, answer);
-    assert_eq!(answered, Ok(Response::Transferred(Transferred { accepted: true })));
+    let (response, ()) = tokio::join!(call, responding);
+    assert_eq!(response, Ok(Response::Transferred(Transferred { accepted: true })));
 }
 
 impl super::Peers {

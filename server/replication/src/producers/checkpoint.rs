@@ -12,7 +12,7 @@ use prost::Message;
 
 use super::entry::Producer;
 use super::sequences::Span;
-use super::{Producers, Room, Seen};
+use super::{MemoryBudget, Producers, Seen};
 
 /// The key of `Checkpoint.producers`: field 1, length-delimited.
 const PRODUCERS_KEY: u8 = 0x0a;
@@ -34,9 +34,9 @@ pub(super) fn append(bytes: &mut Vec<u8>, id: i64, producer: &Producer) {
 /// The producers of a checkpoint, and its other fields.
 pub(crate) fn decode(
     bytes: &[u8],
-    room: Arc<Room>,
+    budget: Arc<MemoryBudget>,
 ) -> Result<(Producers, proto::Checkpoint), String> {
-    let mut producers = Producers::new(room);
+    let mut producers = Producers::new(budget);
     let rest = visit(bytes, |id, it| producers.update(id, |entry| entry.committed = Some(it)))?;
     Ok((producers, rest))
 }

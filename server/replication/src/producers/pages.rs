@@ -10,9 +10,9 @@ use std::sync::Arc;
 
 use jangbu_engine::Offset;
 
+use super::budget::MemoryBudget;
 use super::checkpoint;
 use super::entry::Producer;
-use super::room::Room;
 use super::scratch::{BLOCK_BYTES, Stored};
 
 /// About what a page takes in memory, with its part of the tree.
@@ -59,18 +59,18 @@ impl Pages {
     }
 
     /// Removes a producer.
-    pub(super) fn take(&mut self, id: i64, room: &Room) -> Option<Producer> {
+    pub(super) fn take(&mut self, id: i64, budget: &MemoryBudget) -> Option<Producer> {
         let (first_id, page) = self.covering(id)?;
         let mut producers = page.read();
         let at = producers.iter().position(|(other, _)| *other == id)?;
         let (_, producer) = producers.remove(at);
         self.remove(first_id);
-        self.write(&producers, room);
+        self.write(&producers, budget);
         Some(producer)
     }
 
     /// Adds producers that are not here, in ascending order of their ids. Each joins the page that begins last before it.
-    pub(super) fn insert(&mut self, mut added: &[(i64, Producer)], room: &Room) {
+    pub(super) fn insert(&mut self, mut added: &[(i64, Producer)], budget: &MemoryBudget) {
         while let Some(&(id, _)) = added.first() {
             let before = self.by_first_id.range(..=id).next_back().map(|(first_id, _)| *first_id);
             let next = self.by_first_id.range((Excluded(id), Unbounded)).next().map(|(id, _)| *id);
@@ -79,7 +79,7 @@ impl Pages {
             let mut producers = page.map(|page| page.read()).unwrap_or_default();
             producers.extend_from_slice(&added[..count]);
             producers.sort_by_key(|(id, _)| *id);
-            self.write(&producers, room);
+            self.write(&producers, budget);
             added = &added[count..];
         }
     }
@@ -104,7 +104,7 @@ impl Pages {
     /// last timestamp of `spared_ms` or later.
     pub(super) fn retain(
         &mut self,
-        room: &Room,
+        budget: &MemoryBudget,
         spared_ms: Option<i64>,
         mut is_kept: impl FnMut(i64, &mut Producer) -> bool,
     ) {
@@ -117,7 +117,7 @@ impl Pages {
             after.retain_mut(|(id, producer)| is_kept(*id, producer));
             if after != before {
                 self.remove(first_id);
-                self.write(&after, room);
+                self.write(&after, budget);
             }
         }
     }
@@ -131,7 +131,7 @@ impl Pages {
     }
 
     /// Adds pages for sorted producers whose range has none.
-    fn write(&mut self, producers: &[(i64, Producer)], room: &Room) {
+    fn write(&mut self, producers: &[(i64, Producer)], budget: &MemoryBudget) {
         let (Some(&(first_id, _)), Some(&(last_id, _))) = (producers.first(), producers.last())
         else {
             return;
@@ -142,14 +142,14 @@ impl Pages {
         }
         let (count, encoded_bytes) = (producers.len(), bytes.len());
         if encoded_bytes > BLOCK_BYTES {
-            // Equal parts with some room, so that the next insertion does not split off a nearly empty page.
+            // Equal parts with some free space, so that the next insertion does not split off a nearly empty page.
             let parts = encoded_bytes.div_ceil(BLOCK_BYTES / 8 * 7);
             for part in producers.chunks(count.div_ceil(parts)) {
-                self.write(part, room);
+                self.write(part, budget);
             }
             return;
         }
-        let stored = Arc::new(room.store(&bytes));
+        let stored = Arc::new(budget.store(&bytes));
         self.count += count;
         self.encoded_bytes += encoded_bytes;
         self.memory_bytes += PAGE_MEMORY_BYTES + stored.memory_bytes();

@@ -11,10 +11,10 @@ use std::sync::Arc;
 use jangbu_base::platform::hash::FastMap;
 use jangbu_engine::Offset;
 
+use super::budget::{MemoryBudget, Share};
 use super::checkpoint;
 use super::entry::{Entry, Producer};
 use super::pages::Pages;
-use super::room::{Room, Share};
 
 /// About what an entry with five batches takes in a checkpoint.
 const ENTRY_ENCODED_BYTES: usize = 160;
@@ -29,12 +29,12 @@ pub(super) struct Table {
 }
 
 impl Table {
-    pub(super) fn new(room: Arc<Room>) -> Self {
-        Self { entries: FastMap::default(), pages: Pages::default(), share: Share::new(room) }
+    pub(super) fn new(budget: Arc<MemoryBudget>) -> Self {
+        Self { entries: FastMap::default(), pages: Pages::default(), share: Share::new(budget) }
     }
 
-    pub(super) fn room(&self) -> Arc<Room> {
-        Arc::clone(&self.share.room)
+    pub(super) fn budget(&self) -> Arc<MemoryBudget> {
+        Arc::clone(&self.share.budget)
     }
 
     /// An empty entry for an unknown producer.
@@ -47,10 +47,10 @@ impl Table {
         if let Some(entry) = self.entries.get_mut(&id) {
             return change(entry);
         }
-        let mut entry = Entry::new(self.pages.take(id, &self.share.room));
+        let mut entry = Entry::new(self.pages.take(id, &self.share.budget));
         let result = change(&mut entry);
         if entry.has_in_flight() || entry.committed.is_some() {
-            self.make_room();
+            self.spill_if_full();
             self.entries.insert(id, entry);
         }
         self.account();
@@ -102,7 +102,8 @@ impl Table {
             entry.committed.take_if(|producer| !is_kept(*id, producer, has_in_flight));
             has_in_flight || entry.committed.is_some()
         });
-        self.pages.retain(&self.share.room, spared_ms, |id, producer| is_kept(id, producer, false));
+        self.pages
+            .retain(&self.share.budget, spared_ms, |id, producer| is_kept(id, producer, false));
         self.shrink();
     }
 
@@ -129,7 +130,7 @@ impl Table {
     }
 
     /// Prepares the map for one more entry.
-    fn make_room(&mut self) {
+    fn spill_if_full(&mut self) {
         if self.entries.len() < self.entries.capacity() || self.share.may_double(self.map_bytes()) {
             return;
         }
@@ -147,7 +148,7 @@ impl Table {
         for ids in ids.chunks(SPILL_COUNT) {
             let remove = |id: &i64| Some((*id, self.entries.remove(id)?.committed?));
             let producers: Vec<_> = ids.iter().filter_map(remove).collect();
-            self.pages.insert(&producers, &self.share.room);
+            self.pages.insert(&producers, &self.share.budget);
         }
         self.shrink();
     }

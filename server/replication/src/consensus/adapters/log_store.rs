@@ -111,20 +111,20 @@ impl<L: Log> LogStore<L> {
         found.map_err(to_io)?.into_iter().map(from_engine).collect()
     }
 
-    /// How much of what openraft lets go may go: no batch above the log start that is not settled. A replica that was sent
-    /// a snapshot of what it has in its log keeps that, and has not settled it yet.
+    /// How much of what openraft lets go may go: no batch above the log start that is not compacted. A replica that was sent
+    /// a snapshot of what it has in its log keeps that, and has not compacted it yet.
     async fn purgeable(&self, upto: EngineLogId) -> io::Result<Option<EngineLogId>> {
-        let settled = self.log.settled();
-        if settled.is_some_and(|settled| settled.upto.index >= upto.index) {
+        let compacted = self.log.settled();
+        if compacted.is_some_and(|compacted| compacted.upto.index >= upto.index) {
             return Ok(Some(upto));
         }
         let (log, index) = (self.log.clone(), upto.index);
         let read = move || Boundary::find(&log, index);
         let found = reads::from(&self.log, index, read).await?;
         let start = self.log.state().log_start_offset;
-        let start = settled.map_or(start, |settled| settled.next_offset.max(start));
+        let start = compacted.map_or(start, |compacted| compacted.next_offset.max(start));
         let is_needed = found?.is_some_and(|boundary| boundary.next_offset > start);
-        Ok(if is_needed { settled.map(|settled| settled.upto) } else { Some(upto) })
+        Ok(if is_needed { compacted.map(|compacted| compacted.upto) } else { Some(upto) })
     }
 
     /// The half-open range of stored indexes that `range` covers.

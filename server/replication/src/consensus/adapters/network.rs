@@ -1,7 +1,7 @@
 //! The way to the other replicas of a group: openraft's requests as messages to other nodes.
 //!
 //! Invariants:
-//! - Appends to one replica are sent in the order in which openraft yields them, and their answers are given to openraft in that
+//! - Appends to one replica are sent in the order in which openraft yields them, and their responses are given to openraft in that
 //!   order (`network/stream.rs`).
 //! - An append has no timeout: it fails with its connection, or when the follower refuses it.
 //! - Heartbeats to one node go together in few frames, whatever groups they are of (`beats.rs`).
@@ -136,8 +136,8 @@ impl Way {
         request: Request,
         timeout: Duration,
     ) -> Result<Response, Refused> {
-        let answer = self.call(Lane::Control, request, Vec::new(), timeout).await;
-        answer.map_err(|error| self.refused(&error, action, timeout))
+        let response = self.call(Lane::Control, request, Vec::new(), timeout).await;
+        response.map_err(|error| self.refused(&error, action, timeout))
     }
 
     /// What openraft makes of a call that failed: it waits before it tries one again that nobody took.
@@ -218,21 +218,21 @@ impl Way {
         let lone = self.beats && is_empty && self.detour().is_none();
         let (append, payloads) = wire::to_append(self.to, request, !self.flags.is_relaxed());
         let append = proto::Append { fingerprint, topic: self.flags.topic(), ..append };
-        let answer = if lone {
+        let response = if lone {
             self.outbound.beats.send(node, append).await
         } else {
             let request = Request::Append(append);
-            self.call(lane, request, payloads, timeout).await.map(|answer| match answer {
+            self.call(lane, request, payloads, timeout).await.map(|response| match response {
                 Response::Appended(appended) => Some(appended),
                 _ => None,
             })
         };
         if !is_empty {
-            self.refusals.note(&answer);
+            self.refusals.note(&response);
         }
-        let answer =
-            answer.map_err(|error| self.refused(&error, RPCTypes::AppendEntries, timeout))?;
-        Ok(match read(answer, |appended| wire::appended(appended, previous, last))? {
+        let response =
+            response.map_err(|error| self.refused(&error, RPCTypes::AppendEntries, timeout))?;
+        Ok(match read(response, |appended| wire::appended(appended, previous, last))? {
             Err(AppendError::HigherVote(vote)) => {
                 Err(AppendError::HigherVote(self.disown(vote, term)))
             }
@@ -250,10 +250,13 @@ fn payload_bytes(request: &AppendEntriesRequest<Types>) -> usize {
     request.entries.iter().map(size).sum()
 }
 
-/// Reads an answer that must be of one kind and make sense.
-fn read<A, T>(answer: Option<A>, read: impl FnOnce(A) -> Result<T, String>) -> Result<T, Refused> {
-    let answer = answer.ok_or_else(|| "unexpected response type".to_owned());
-    let understood = answer.and_then(read);
+/// Reads a response that must be of one kind and make sense.
+fn read<A, T>(
+    response: Option<A>,
+    read: impl FnOnce(A) -> Result<T, String>,
+) -> Result<T, Refused> {
+    let response = response.ok_or_else(|| "unexpected response type".to_owned());
+    let understood = response.and_then(read);
     understood.map_err(|why| RPCError::Network(NetworkError::from_string(why)))
 }
 

@@ -399,7 +399,7 @@ impl<L: Log> Applier<L> {
         Ok((applied, state.checkpoint_is_due()))
     }
 
-    /// What other replicas are being sent of the settled part of the log.
+    /// What other replicas are being sent of the compacted part of the log.
     pub(crate) fn transfers(&self) -> &Transfers {
         &self.transfers
     }
@@ -459,8 +459,9 @@ impl<L: Log> Applier<L> {
             Some(purged) if purged.index == kept => Boundary::at_purged(&self.log, purged)?,
             _ => Boundary::at(&self.log, kept)?,
         };
-        let is_settled = self.log.settled().is_some_and(|settled| settled.upto.index >= first);
-        if is_settled || self.log.cleaned_until() > kept.next_offset {
+        let is_compacted =
+            self.log.settled().is_some_and(|compacted| compacted.upto.index >= first);
+        if is_compacted || self.log.cleaned_until() > kept.next_offset {
             return Err(refused("it is compacted"));
         }
         let mut state = self.shared.lock();

@@ -1,11 +1,11 @@
-//! Sends a follower what was settled below a snapshot, before the snapshot itself.
+//! Sends a follower what was compacted below a snapshot, before the snapshot itself.
 //!
 //! A leader whose log begins below the offset where its snapshot stands has records there that no entry brings any more:
-//! cleaning settled them and they were purged. They go in pieces over the lane of the entries, one at a time, each durable
-//! at the follower when it is answered, and no faster than a replica that is being added may be sent entries. However
+//! they were compacted and they were purged. They go in pieces over the lane of the entries, one at a time, each durable
+//! at the follower when it is acknowledged, and no faster than a replica that is being added may be sent entries. However
 //! long all of it takes, only a piece has a time limit. What is cut off is begun anew.
 //!
-//! Invariant: while a replica is sent the settled part, that part is not cleaned and nothing more is purged: a record that
+//! Invariant: while a replica is sent the compacted part, that part is not cleaned and nothing more is purged: a record that
 //! was sent must not come back because its tombstone has gone meanwhile, and the entries behind the snapshot are needed next.
 //!
 //! Not here: the other end (`staging.rs`).
@@ -30,16 +30,16 @@ use crate::consensus::shared::types::{LogId, log_id};
 pub(crate) const PIECE_BYTES: usize = 1 << 20;
 /// How long a replica may take to make a piece durable.
 pub(crate) const PIECE_TIMEOUT: Duration = Duration::from_secs(10);
-/// How often a piece is sent again that was not answered, and the pause before.
+/// How often a piece is sent again that got no response, and the pause before.
 pub(crate) const ATTEMPTS: u32 = 10;
 pub(crate) const PAUSE: Duration = Duration::from_millis(500);
 
-/// Transfers of a log's settled part hold it for reading, whatever changes that part for writing.
+/// Transfers of a log's compacted part hold it for reading, whatever changes that part for writing.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Transfers(Arc<RwLock<()>>);
 
 impl Transfers {
-    /// Lets nobody change the settled part.
+    /// Lets nobody change the compacted part.
     async fn begin(&self) -> OwnedRwLockReadGuard<()> {
         Arc::clone(&self.0).read_owned().await
     }
@@ -70,7 +70,7 @@ pub(crate) trait Source: fmt::Debug + Send + Sync {
     fn fingerprint(&self, index: Index) -> BoxFuture<'static, Option<u32>>;
     /// The log start.
     fn start(&self) -> Offset;
-    /// Lets nobody change what is settled.
+    /// Lets nobody change what is compacted.
     fn hold(&self) -> BoxFuture<'static, OwnedRwLockReadGuard<()>>;
     /// The next batches from `from` on, below `until`: none when there are no more.
     fn batches(
@@ -80,20 +80,20 @@ pub(crate) trait Source: fmt::Debug + Send + Sync {
     ) -> BoxFuture<'static, Result<Vec<Entry>, String>>;
 }
 
-/// The settled part of a log.
+/// The compacted part of a log.
 #[derive(Debug)]
-pub(crate) struct Settled<L> {
+pub(crate) struct CompactedSource<L> {
     log: L,
     transfers: Transfers,
 }
 
-impl<L: Log> Settled<L> {
+impl<L: Log> CompactedSource<L> {
     pub(crate) fn new(log: L, transfers: Transfers) -> Self {
         Self { log, transfers }
     }
 }
 
-impl<L: Log> Source for Settled<L> {
+impl<L: Log> Source for CompactedSource<L> {
     fn span(&self, term: u64) -> Option<Span> {
         let state = self.log.state();
         let last = state.last.filter(|last| last.term.0 <= term)?.index.0;
@@ -140,18 +140,18 @@ impl<L: Log> Source for Settled<L> {
     }
 }
 
-/// What lies below `until`, settled or not: a replica that was sent a snapshot whose entries it held has not settled
-/// them all. The receiver stores everything as settled, so aborted batches are left out.
+/// What lies below `until`, compacted or not: a replica that was sent a snapshot whose entries it held has not compacted
+/// them all. The receiver stores everything as compacted, so aborted batches are left out.
 fn below<L: Log>(log: &L, from: Offset, until: Offset) -> jangbu_engine::Result<Vec<Entry>> {
     let from = from.max(log.state().log_start_offset);
-    let settled = log.settled().map_or(Offset(0), |settled| settled.next_offset);
-    if from < settled.min(until) {
-        let found = log.settled_batches(from, settled.min(until), PIECE_BYTES)?;
+    let compacted = log.settled().map_or(Offset(0), |compacted| compacted.next_offset);
+    if from < compacted.min(until) {
+        let found = log.settled_batches(from, compacted.min(until), PIECE_BYTES)?;
         if !found.is_empty() {
             return Ok(found);
         }
     }
-    let mut from = from.max(settled);
+    let mut from = from.max(compacted);
     while from < until {
         let found = log.read(from, until, PIECE_BYTES)?;
         let Some(next) = end(&found) else { break };

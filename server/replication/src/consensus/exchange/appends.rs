@@ -2,11 +2,11 @@
 //!
 //! A quiesced replica takes an append on the spot. Otherwise a task per group feeds openraft's pipeline.
 //! The pipeline ends with the first append that cannot be taken in; then
-//! whatever is in it is answered with an error, its leader sends it again from where the logs match, and a new
+//! whatever is in it gets an error response, its leader sends it again from where the logs match, and a new
 //! pipeline begins.
 //!
 //! Invariants:
-//! - Appends reach openraft in the order of [`Appends::put`], and each is answered once.
+//! - Appends reach openraft in the order of [`Appends::put`], and each gets one response.
 //! - What waits is bounded: beyond that an append is refused, and its leader sends it again later.
 
 use std::collections::VecDeque;
@@ -18,7 +18,7 @@ use jangbu_base::platform;
 use openraft::raft::{AppendEntriesRequest, AppendResult};
 use tokio::sync::mpsc;
 
-use super::remote::{Answers, Remote};
+use super::remote::{AppendResponses, Remote};
 use super::responder::{Append, Responder};
 use crate::consensus::shared::types::Types;
 
@@ -55,11 +55,11 @@ impl Appends {
         let left = if is_next { remote.try_append(request, responder) } else { Some(responder) };
         let Some(responder) = left else { return false };
         match self.queue.try_reserve() {
-            Ok(room) => {
+            Ok(permit) => {
                 self.queued.fetch_add(1, Ordering::AcqRel);
                 let entries = std::mem::take(&mut request.entries);
                 let request = AppendEntriesRequest { entries, ..*request };
-                room.send(Box::new(Append { request, responder }));
+                permit.send(Box::new(Append { request, responder }));
             }
             Err(_) => {
                 responder.send(Err("the append queue of this replica is full; retry".to_owned()))
@@ -69,10 +69,10 @@ impl Appends {
     }
 }
 
-/// Appends on their way through openraft, and its answers.
+/// Appends on their way through openraft, and its responses.
 struct Pipeline {
     requests: mpsc::Sender<Box<AppendEntriesRequest<Types>>>,
-    answers: Answers,
+    responses: AppendResponses,
     waiting: VecDeque<Responder>,
 }
 
@@ -81,9 +81,9 @@ impl Pipeline {
     async fn begin(remote: Arc<dyn Remote>, first: Box<Append>) -> Option<Self> {
         let (requests, mut input) = mpsc::channel::<Box<_>>(PIPELINE_MAX);
         let input = futures_util::stream::poll_fn(move |cx| input.poll_recv(cx));
-        let (first, answers) =
+        let (first, responses) =
             remote.appends(*first, Box::pin(input.map(|request| *request))).await?;
-        let mut pipeline = Self { requests, answers, waiting: VecDeque::new() };
+        let mut pipeline = Self { requests, responses, waiting: VecDeque::new() };
         pipeline.put(first);
         Some(pipeline)
     }
@@ -95,8 +95,8 @@ impl Pipeline {
         }
     }
 
-    /// Hands an answer on; whether more can come.
-    fn answered(&mut self, result: AppendResult<Types>) -> bool {
+    /// Hands a response on; whether more can come.
+    fn pass_on(&mut self, result: AppendResult<Types>) -> bool {
         let goes_on = result.is_ok();
         if let Some(responder) = self.waiting.pop_front() {
             responder.send(Ok(result));
@@ -144,9 +144,9 @@ async fn feed(
                 pipeline.put(*append);
                 queued.fetch_sub(1, Ordering::AcqRel);
             }
-            answer = pipeline.answers.next() => {
-                let Some(Ok(result)) = answer else { return };
-                if !pipeline.answered(result) {
+            response = pipeline.responses.next() => {
+                let Some(Ok(result)) = response else { return };
+                if !pipeline.pass_on(result) {
                     return;
                 }
             }

@@ -1,7 +1,7 @@
 //! Heartbeats of many groups to one node in few frames.
 //!
 //! A heartbeat waits for nothing but its turn: it leaves at once while few frames are under way, and otherwise
-//! together with all that come up until one of those is answered. So one heartbeat costs one round trip, and those of
+//! together with all that come up until one of those gets a response. So one heartbeat costs one round trip, and those of
 //! a thousand groups cost a few.
 //!
 //! Invariant: what waits for one node is bounded; beyond that callers wait.
@@ -22,16 +22,16 @@ use jangbu_base::protocol::proto::peer as proto;
 const WAITING_MAX: usize = 4096;
 /// Heartbeats in one frame.
 const FRAME_MAX: usize = 1024;
-/// Frames to one node that are not answered yet.
+/// Frames to one node that await a response.
 const FRAMES_MAX: usize = 4;
 /// How long a frame may take. A follower responds after its pending writes are synced.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(20);
 
-/// A heartbeat and whoever waits for its answer.
+/// A heartbeat and whoever waits for its response.
 #[derive(Debug)]
 struct Beat {
     append: proto::Append,
-    answer: oneshot::Sender<Result<Option<proto::Appended>, peer::Error>>,
+    responder: oneshot::Sender<Result<Option<proto::Appended>, peer::Error>>,
 }
 
 /// What waits to be sent, for each node. Sending ends when this is dropped.
@@ -47,17 +47,17 @@ impl Beats {
         Self { transport, nodes: Mutex::default() }
     }
 
-    /// Sends a heartbeat and waits for its answer, which is `None` when it is no answer to a heartbeat.
+    /// Sends a heartbeat and waits for its response, which is `None` when it is not a response to a heartbeat.
     pub(crate) async fn send(
         &self,
         node: i32,
         append: proto::Append,
     ) -> Result<Option<proto::Appended>, peer::Error> {
-        let (answer, answered) = oneshot::channel();
+        let (responder, receiver) = oneshot::channel();
         let lost = |_| peer::Error::Unreachable { node, reason: "the node is stopping".to_owned() };
         let queue = self.queue(node);
-        queue.send(Beat { append, answer }).await.map_err(|_| lost(()))?;
-        answered.await.map_err(|_| lost(()))?
+        queue.send(Beat { append, responder }).await.map_err(|_| lost(()))?;
+        receiver.await.map_err(|_| lost(()))?
     }
 
     fn queue(&self, node: i32) -> mpsc::Sender<Beat> {
@@ -91,18 +91,18 @@ async fn run(transport: Transport, node: i32, mut beats: mpsc::Receiver<Beat>) {
 
 async fn send(transport: &Transport, node: i32, frame: Vec<Beat>) {
     let (appends, waiting): (Vec<_>, Vec<_>) =
-        frame.into_iter().map(|beat| (beat.append, beat.answer)).unzip();
+        frame.into_iter().map(|beat| (beat.append, beat.responder)).unzip();
     let request = Request::Heartbeats(proto::Heartbeats { appends });
-    let answer = transport.call(node, Lane::Heartbeat, request, Vec::new(), TIMEOUT).await;
-    let results = match answer {
-        Ok(Response::Heartbeats(answer)) if answer.results.len() == waiting.len() => {
-            answer.results.into_iter().map(|result| one(node, result)).collect()
+    let response = transport.call(node, Lane::Heartbeat, request, Vec::new(), TIMEOUT).await;
+    let results = match response {
+        Ok(Response::Heartbeats(response)) if response.results.len() == waiting.len() => {
+            response.results.into_iter().map(|result| one(node, result)).collect()
         }
         Ok(_) => vec![Ok(None); waiting.len()],
         Err(error) => vec![Err(error); waiting.len()],
     };
     for (waiting, result) in waiting.into_iter().zip(results) {
-        // Whoever gave up needs no answer.
+        // Whoever gave up needs no response.
         let _ = waiting.send(result);
     }
 }

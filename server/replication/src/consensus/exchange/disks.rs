@@ -26,7 +26,7 @@ impl Disks {
 
     /// Whether another node reports a full disk.
     pub(crate) fn is_full(&self, node: i32) -> bool {
-        self.0.get().is_some_and(|(_, peers)| peers.room(node).full_since.is_some())
+        self.0.get().is_some_and(|(_, peers)| peers.free_space(node).full_since.is_some())
     }
 
     /// The latency of another node's disk alone.

@@ -16,10 +16,10 @@ pub(crate) struct Outbound {
     pub(crate) beats: Arc<Beats>,
     pub(crate) windows: Arc<Windows>,
     pub(crate) throttle: Arc<Throttle>,
-    /// Counts the streams of settled batches that are sent from here.
+    /// Counts the streams of compacted batches that are sent from here.
     pub(crate) streams: AtomicU64,
-    /// Bytes of settled batches sent to replicas that lacked them.
-    pub(crate) settled_bytes: AtomicU64,
+    /// Bytes of compacted batches sent to replicas that lacked them.
+    pub(crate) compacted_bytes: AtomicU64,
     pub(crate) disks: Arc<Disks>,
     pub(crate) repairs: Arc<Repairs>,
 }
@@ -32,7 +32,7 @@ impl Outbound {
             windows: Arc::default(),
             throttle: Arc::default(),
             streams: AtomicU64::default(),
-            settled_bytes: AtomicU64::default(),
+            compacted_bytes: AtomicU64::default(),
             disks: Arc::default(),
             repairs: Arc::default(),
         }

@@ -15,12 +15,12 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::responder::{Append, Responder};
-use super::staging::{Piece, StageAnswer};
+use super::staging::{Piece, StageResponse};
 use super::supervision::Control;
 use crate::consensus::shared::types::{LogId, SnapshotMeta, Types, Vote};
 
-/// The answers of a replica to appends, in their order.
-pub(crate) type Answers = BoxStream<'static, Result<AppendResult<Types>, Fatal<Types>>>;
+/// The responses of a replica to appends, in their order.
+pub(crate) type AppendResponses = BoxStream<'static, Result<AppendResult<Types>, Fatal<Types>>>;
 
 /// Why a replica did not do what another one asked.
 pub(crate) type Outcome<T> = Result<T, String>;
@@ -48,7 +48,7 @@ pub(crate) trait Remote: Control + fmt::Debug {
         self: Arc<Self>,
         first: Append,
         requests: BoxStream<'static, AppendEntriesRequest<Types>>,
-    ) -> BoxFuture<'static, Option<(Append, Answers)>>;
+    ) -> BoxFuture<'static, Option<(Append, AppendResponses)>>;
 
     /// Notified when its pipeline is to end.
     fn quiescing(&self) -> &Notify;
@@ -83,8 +83,8 @@ pub(crate) trait Remote: Control + fmt::Debug {
         ballot: Ballot,
     ) -> BoxFuture<'static, Outcome<VoteResponse<Types>>>;
 
-    /// Takes in a part of what was settled below a snapshot.
-    fn stage(self: Arc<Self>, piece: Piece) -> BoxFuture<'static, Outcome<StageAnswer>>;
+    /// Takes in a part of what was compacted below a snapshot.
+    fn stage(self: Arc<Self>, piece: Piece) -> BoxFuture<'static, Outcome<StageResponse>>;
 
     /// Begins anew behind a snapshot; with `staged` only on top of what was staged for it.
     fn snapshot(

@@ -226,7 +226,7 @@ impl Router {
         Ok(running)
     }
 
-    /// Answers Append, Appends, Heartbeats, Vote, PreVote, Stage, Snapshot and Transfer. Never waits.
+    /// Responds to Append, Appends, Heartbeats, Vote, PreVote, Stage, Snapshot and Transfer. Never waits.
     pub fn serve(&self, incoming: Incoming) {
         let Incoming { request, mut payloads, reply, .. } = incoming;
         self.check_disk();
@@ -303,10 +303,10 @@ impl Router {
     }
 
     fn heartbeats(&self, beats: proto::Heartbeats, reply: Reply) {
-        let answers = beats.appends.into_iter().map(|beat| self.heartbeat(beat));
-        let answers: Vec<_> = answers.collect();
+        let responses = beats.appends.into_iter().map(|beat| self.heartbeat(beat));
+        let responses: Vec<_> = responses.collect();
         platform::spawn(async move {
-            let results = join_all(answers).await;
+            let results = join_all(responses).await;
             reply.send(Ok(Response::Heartbeats(proto::HeartbeatResults { results })));
         });
     }
@@ -336,7 +336,7 @@ impl Router {
         let asked = self.find_of(vote.group, vote.replica, vote.topic).and_then(|running| {
             Ok(Arc::clone(&running.remote).vote(wire::vote_request(vote)?, ballot))
         });
-        answer(asked, reply, |response| Response::Voted(wire::to_voted(&response)));
+        respond(asked, reply, |response| Response::Voted(wire::to_voted(&response)));
     }
 
     fn stage(&self, stage: proto::Stage, payloads: Vec<Bytes>, reply: Reply) {
@@ -345,7 +345,7 @@ impl Router {
             let grant = self.admit(stage.group, &Vec::from_iter(&piece.batches), true)?;
             Ok(Arc::clone(&running.remote).stage(piece).inspect(|_| drop(grant)).boxed())
         });
-        answer(asked, reply, |answer| Response::Staged(wire::to_staged(&answer)));
+        respond(asked, reply, |response| Response::Staged(wire::to_staged(&response)));
     }
 
     fn snapshot(&self, snapshot: proto::Snapshot, reply: Reply) {
@@ -361,7 +361,7 @@ impl Router {
             let (vote, meta, data) = wire::snapshot(snapshot)?;
             Ok(Arc::clone(&running.remote).snapshot(vote, meta, data, staged))
         });
-        answer(asked, reply, |response| {
+        respond(asked, reply, |response| {
             let vote = Some(wire::to_vote(&response.vote));
             Response::Installed(proto::Installed { vote })
         });
@@ -371,14 +371,14 @@ impl Router {
         let asked = self.find(transfer.group, transfer.replica).and_then(|running| {
             Ok(Arc::clone(&running.remote).transfer(wire::transfer(transfer)?))
         });
-        answer(asked, reply, |response| {
+        respond(asked, reply, |response| {
             Response::Transferred(proto::Transferred { accepted: response.is_ok() })
         });
     }
 }
 
-/// Answers when the replica does, on a task of its own: how many there are the senders bound.
-fn answer<T: Send + 'static>(
+/// Responds when the replica does, on a task of its own: how many there are the senders bound.
+fn respond<T: Send + 'static>(
     asked: Result<BoxFuture<'static, Outcome<T>>, String>,
     reply: Reply,
     response: impl FnOnce(T) -> Response + Send + 'static,

@@ -21,7 +21,7 @@ use jangbu_base::resources::disk::{Grant, NEARLY_FULL};
 
 /// The longest time for which a full follower is sent no entries.
 pub(crate) const PAUSE_MAX: Duration = Duration::from_secs(10);
-/// How often a paused leader checks whether the follower has room. openraft does not purge the log in between.
+/// How often a paused leader checks whether the follower has free space. openraft does not purge the log in between.
 pub(crate) const PAUSE_STEP: Duration = Duration::from_millis(500);
 
 /// Admits what leaders send to the replicas of this node.

@@ -1,4 +1,4 @@
-//! What a follower is sent before a snapshot that stands above records: the settled batches below it, piece by piece.
+//! What a follower is sent before a snapshot that stands above records: the compacted batches below it, piece by piece.
 //!
 //! ```text
 //! Stage 0 .. Stage n (complete)   durable each, beside the log; nothing else is touched
@@ -26,7 +26,7 @@ use tokio::sync::OwnedMutexGuard;
 use crate::consensus::shared::log::{Log, durably};
 use crate::consensus::shared::types::{LogId, Vote};
 
-/// Part of what was settled below a snapshot.
+/// Part of what was compacted below a snapshot.
 #[derive(Debug, Clone)]
 pub(crate) struct Piece {
     /// Of the leader that sends it.
@@ -46,7 +46,7 @@ pub(crate) struct Piece {
 
 /// What a replica says to a piece.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct StageAnswer {
+pub(crate) struct StageResponse {
     pub(crate) vote: Vote,
     /// Whether its log holds the entry at which the snapshot stands.
     pub(crate) held: bool,

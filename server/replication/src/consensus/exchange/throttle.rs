@@ -1,10 +1,10 @@
-//! How fast replicas that are being added are sent the log, so that copying leaves room for clients.
+//! How fast replicas that are being added are sent the log, so that copying leaves bandwidth for clients.
 //!
 //! Two bounds, both kept where entries are sent: what this node sends as a leader, over all groups, and what each other node
-//! gets of it. Voters are never held back: writes wait for them. Who asks for room first gets it first; a request that is
-//! larger than the room is sent when its turn comes and delays those behind it.
+//! gets of it. Voters are never held back: writes wait for them. Who asks for bandwidth first gets it first; a request that is
+//! larger than the allowance is sent when its turn comes and delays those behind it.
 //!
-//! Invariant: room is used up only by what is sent. Who gives up waiting, or reaches nobody, has used none.
+//! Invariant: bandwidth is used up only by what is sent. Who gives up waiting, or reaches nobody, has used none.
 //!
 //! Not here: which replicas are being added (`health/moves.rs`), where the bounds are set (`configs`).
 
@@ -105,13 +105,13 @@ impl Throttle {
         self.waited_nanos.load(Ordering::Relaxed)
     }
 
-    /// Whether a replica is being added, so that [`Throttle::room`] may wait.
+    /// Whether a replica is being added, so that [`Throttle::acquire`] may wait.
     pub(crate) fn holds(&self, group: u32, replica: ReplicaId) -> bool {
         self.bounds.borrow().added.contains_key(&(PartitionId(group), replica))
     }
 
     /// Waits until so many bytes may be sent to a replica.
-    pub(crate) async fn room(&self, group: u32, replica: ReplicaId, bytes: usize) {
+    pub(crate) async fn acquire(&self, group: u32, replica: ReplicaId, bytes: usize) {
         let bytes = bytes as u64;
         let id = (PartitionId(group), replica);
         if bytes == 0 || !self.holds(group, replica) {
@@ -258,7 +258,7 @@ mod tests {
     async fn only_replicas_that_are_being_added_wait() {
         let throttle = Throttle::default();
         throttle.set(bounds(1));
-        let at_once = |group, replica| throttle.room(group, replica, 1_000_000).now_or_never();
+        let at_once = |group, replica| throttle.acquire(group, replica, 1_000_000).now_or_never();
         assert!(at_once(GROUP, ADDED.1).is_some(), "nothing was sent before it");
         assert!(at_once(GROUP, ADDED.1).is_none(), "a million seconds are not over");
         assert!(at_once(GROUP, ReplicaId(5)).is_some());
@@ -271,8 +271,8 @@ mod tests {
         for bounds in [self::bounds(u64::MAX), Bounds { leader: 1, ..Bounds::default() }] {
             let throttle = Throttle::default();
             throttle.set(self::bounds(1));
-            throttle.room(GROUP, ADDED.1, 1_000_000).await;
-            let waiting = throttle.room(GROUP, ADDED.1, 1_000_000);
+            throttle.acquire(GROUP, ADDED.1, 1_000_000).await;
+            let waiting = throttle.acquire(GROUP, ADDED.1, 1_000_000);
             tokio::pin!(waiting);
             assert!((&mut waiting).now_or_never().is_none());
             throttle.set(bounds);
@@ -284,7 +284,7 @@ mod tests {
     async fn a_queued_request_is_charged_at_the_rate_that_holds_when_its_turn_comes() {
         let throttle = Throttle::default();
         throttle.set(bounds(1));
-        let request = || Box::pin(throttle.room(GROUP, ADDED.1, 1000));
+        let request = || Box::pin(throttle.acquire(GROUP, ADDED.1, 1000));
         request().await;
         let (mut first, mut second) = (request(), request());
         assert!((&mut first).now_or_never().is_none() && (&mut second).now_or_never().is_none());
@@ -299,15 +299,15 @@ mod tests {
     async fn who_gives_up_or_reaches_nobody_has_used_nothing() {
         let throttle = Throttle::default();
         throttle.set(bounds(1000));
-        throttle.room(GROUP, ADDED.1, 1000).await;
+        throttle.acquire(GROUP, ADDED.1, 1000).await;
         for _ in 0..10 {
-            assert!(throttle.room(GROUP, ADDED.1, 100_000).now_or_never().is_none());
+            assert!(throttle.acquire(GROUP, ADDED.1, 100_000).now_or_never().is_none());
         }
         let start = Instant::now();
-        throttle.room(GROUP, ADDED.1, 5000).await;
+        throttle.acquire(GROUP, ADDED.1, 5000).await;
         assert_eq!(start.elapsed().as_millis(), 1000);
         throttle.give_back(GROUP, ADDED.1, 5000);
-        throttle.room(GROUP, ADDED.1, 1).await;
+        throttle.acquire(GROUP, ADDED.1, 1).await;
         assert_eq!(start.elapsed().as_millis(), 1000);
         assert_eq!(throttle.sent_bytes(), 1001);
     }
@@ -328,7 +328,7 @@ mod tests {
         for (group, replica, ms) in [(1, slow, 4000), (2, fast, 400), (3, free, 0)] {
             let start = Instant::now();
             for _ in 0..5 {
-                throttle.room(group, replica, 1000).await;
+                throttle.acquire(group, replica, 1000).await;
             }
             let waited = u64::try_from(start.elapsed().as_millis()).unwrap();
             assert!((ms..ms + 10).contains(&waited), "{waited} ms at {replica:?}");

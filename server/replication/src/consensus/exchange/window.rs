@@ -56,10 +56,10 @@ impl Window {
     /// Credit for one append, if there is any.
     pub(crate) fn try_take(self: &Arc<Self>, path: Path) -> Option<Credit> {
         let mut state = self.state.lock();
-        let has_room = state.used[0] + state.used[1] < state.limit
+        let has_capacity = state.used[0] + state.used[1] < state.limit
             || state.used[path as usize] < state.limit / 2
             || mutation::is_on(Mutation::UnboundedWindow);
-        let bytes = has_room.then(|| APPEND_BYTES_MAX.min(state.limit / 2))?;
+        let bytes = has_capacity.then(|| APPEND_BYTES_MAX.min(state.limit / 2))?;
         state.used[path as usize] += bytes;
         Some(Credit { window: Arc::clone(self), path, bytes, since: Instant::now() })
     }

@@ -6,7 +6,7 @@
 //!   do not. So all of it is checked here.
 //! - A payload that was stored on one node is stored as the same bytes on another.
 //!
-//! Not here: frames (`peer`), who is asked (`network.rs`) and who answers (`router.rs`).
+//! Not here: frames (`peer`), who is asked (`network.rs`) and who responds (`router.rs`).
 
 mod stage;
 
@@ -240,15 +240,15 @@ pub(crate) fn to_appended(result: AppendResult<Types>) -> proto::Appended {
     }
 }
 
-/// What an append of `previous..=last` was answered. Nobody may claim to hold more than was sent, or succeed without `previous`.
+/// The response to an append of `previous..=last`. Nobody may claim to hold more than was sent, or succeed without `previous`.
 pub(crate) fn appended(
-    answer: proto::Appended,
+    response: proto::Appended,
     previous: Option<LogId>,
     last: Option<LogId>,
 ) -> Result<AppendResult<Types>, String> {
-    match proto::appended::Result::try_from(answer.result) {
+    match proto::appended::Result::try_from(response.result) {
         Ok(proto::appended::Result::Success | proto::appended::Result::Partial) => {
-            let matching = optional_log_id(answer.matching)?;
+            let matching = optional_log_id(response.matching)?;
             let index = |id: Option<LogId>| id.map(|id| id.index);
             if !(previous..=last).contains(&matching)
                 || !(index(previous)..=index(last)).contains(&index(matching))
@@ -265,9 +265,9 @@ pub(crate) fn appended(
             Ok(Err(AppendError::Conflict { log_id: previous, hint: None }))
         }
         Ok(proto::appended::Result::HigherVote) => {
-            Ok(Err(AppendError::HigherVote(vote(answer.vote)?)))
+            Ok(Err(AppendError::HigherVote(vote(response.vote)?)))
         }
-        Err(_) => Err(format!("unknown append result {}", answer.result)),
+        Err(_) => Err(format!("unknown append result {}", response.result)),
     }
 }
 
@@ -298,8 +298,8 @@ pub(crate) fn to_voted(response: &VoteResponse<Types>) -> proto::Voted {
     }
 }
 
-pub(crate) fn voted(answer: proto::Voted) -> Result<VoteResponse<Types>, String> {
-    Ok(VoteResponse::new(vote(answer.vote)?, optional_log_id(answer.last)?, answer.granted))
+pub(crate) fn voted(response: proto::Voted) -> Result<VoteResponse<Types>, String> {
+    Ok(VoteResponse::new(vote(response.vote)?, optional_log_id(response.last)?, response.granted))
 }
 
 pub(crate) fn to_snapshot(
@@ -336,8 +336,8 @@ pub(crate) fn snapshot(sent: proto::Snapshot) -> Result<(Vote, SnapshotMeta, Byt
     Ok((vote, SnapshotMeta { last_log_id: Some(last), last_membership }, sent.data))
 }
 
-pub(crate) fn installed(answer: proto::Installed) -> Result<SnapshotResponse<Types>, String> {
-    vote(answer.vote).map(SnapshotResponse::new)
+pub(crate) fn installed(response: proto::Installed) -> Result<SnapshotResponse<Types>, String> {
+    vote(response.vote).map(SnapshotResponse::new)
 }
 
 pub(crate) fn to_transfer(to: To, request: &TransferLeaderRequest<Types>) -> proto::Transfer {

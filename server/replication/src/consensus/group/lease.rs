@@ -94,7 +94,7 @@ impl<L: Log> Group<L> {
     #[boxed]
     pub async fn settle(&self) -> Result<(), Error> {
         if let Some(raft) = self.confirm_or_wake().await? {
-            // It goes to openraft behind the proposals: when it is answered, those are in the log or refused.
+            // It goes to openraft behind the proposals: when it gets a response, those are in the log or refused.
             let _ = self.read_index(&raft).await?;
         }
         let Some(last) = self.log().state().last else { return Ok(()) };
@@ -105,9 +105,9 @@ impl<L: Log> Group<L> {
 
     /// Confirms with a majority that this replica still leads and has applied everything acknowledged
     /// before the call (ReadIndex, section 6.4 of the Raft dissertation). Calls at the same time share rounds of
-    /// heartbeats: openraft sends the next when the last is answered, for all who came meanwhile.
+    /// heartbeats: openraft sends the next when the last gets a response, for all who came meanwhile.
     ///
-    /// A sole voter answers by itself, asleep or awake: what it has acknowledged it has applied, and nobody is elected
+    /// A sole voter responds by itself, asleep or awake: what it has acknowledged it has applied, and nobody is elected
     /// without its vote before its own members are others (they change through a joint configuration).
     ///
     /// # Errors

@@ -24,7 +24,7 @@ use crate::consensus::shared::log::Log;
 use crate::consensus::shared::to_the_end::to_the_end;
 use crate::consensus::shared::types::{self, LogId, Membership, Payload, StoredMembership, Types};
 
-/// For so long, at most, a write that came while the leadership is handed over is not answered.
+/// For so long, at most, a write that came while the leadership is handed over waits for its response.
 const HANDING_MAX: Duration = Duration::from_millis(500);
 /// The syncs and round trips that a transfer may take: each of its steps can queue behind another.
 const TRANSFER_SYNCS: u32 = 10;
@@ -237,8 +237,8 @@ impl<L: Log> Group<L> {
         progress.into_iter().map(|(id, at)| (id, at.map(|at| Index(at.index)))).collect()
     }
 
-    /// On the leader, how long ago each other replica last answered; empty elsewhere.
-    pub fn answered(&self) -> BTreeMap<ReplicaId, Duration> {
+    /// On the leader, how long ago each other replica last responded; empty elsewhere.
+    pub fn response_ages(&self) -> BTreeMap<ReplicaId, Duration> {
         let Some(raft) = self.running() else { return BTreeMap::new() };
         let data = raft.data_metrics();
         let data = data.borrow_watched();

@@ -77,8 +77,8 @@ impl Network {
         &self.outbound.throttle
     }
 
-    /// Bytes of settled batches sent to replicas that lacked them.
-    pub fn settled_bytes(&self) -> u64 {
-        self.outbound.settled_bytes.load(Ordering::Relaxed)
+    /// Bytes of compacted batches sent to replicas that lacked them.
+    pub fn compacted_bytes(&self) -> u64 {
+        self.outbound.compacted_bytes.load(Ordering::Relaxed)
     }
 }

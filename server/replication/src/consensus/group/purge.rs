@@ -1,7 +1,7 @@
 //! Forgetting the beginning of a log.
 //!
-//! Entries that are settled are of use only to replicas that lag: without them such a one is sent everything that is
-//! settled. So a leader keeps them until every other replica has them, alive or not, and gives that up for one that
+//! Entries that are compacted are of use only to replicas that lag: without them such a one is sent everything that is
+//! compacted. So a leader keeps them until every other replica has them, alive or not, and gives that up for one that
 //! lags on for ten minutes, or for a gibibyte of what is written meanwhile, and while space is short. Followers do
 //! not know who lags, and do not wait.
 //!
@@ -26,12 +26,12 @@ use crate::consensus::shared::types::{LogId, log_id};
 
 /// How long a purge may take, its snapshot included.
 const PURGE_TIMEOUT: Duration = Duration::from_secs(30);
-/// How long settled entries are kept for a replica that lags, ...
+/// How long compacted entries are kept for a replica that lags, ...
 const HELD_MAX: Duration = Duration::from_secs(600);
 /// ... and how much may be applied meanwhile.
 const HELD_BYTES_MAX: u64 = 1 << 30;
 
-/// Since when settled entries are kept for a replica that lags.
+/// Since when compacted entries are kept for a replica that lags.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Held {
     since: Instant,
@@ -48,7 +48,7 @@ impl Held {
 impl<L: Log> Group<L> {
     /// Forgets the entries up to and including `upto`, as far as they are applied, after a snapshot of what
     /// they came to. Unless space is short (`pressed`), what other replicas need is kept for a while, and everything while
-    /// one is sent what is settled.
+    /// one is sent what is compacted.
     ///
     /// # Errors
     /// [`Error::Stopped`], also when it takes longer than [`PURGE_TIMEOUT`].
@@ -57,13 +57,13 @@ impl<L: Log> Group<L> {
         let purging = async {
             let stopped = |_| Error::Stopped;
             let _purging = self.purging.lock().await;
-            let is_settled = self.log().settled().is_some() && !pressed;
+            let is_compacted = self.log().settled().is_some() && !pressed;
             // Behind what a replica is being sent it needs the entries.
-            let quiet = is_settled.then(|| self.transfers().keep_off());
+            let quiet = is_compacted.then(|| self.transfers().keep_off());
             if matches!(quiet, Some(None)) {
                 return Ok(());
             }
-            let upto = if is_settled { self.hold_back(upto) } else { Some(upto) };
+            let upto = if is_compacted { self.hold_back(upto) } else { Some(upto) };
             let Some(upto) = upto else { return Ok(()) };
             let Some(applied) = self.replica.applier.applied_index() else { return Ok(()) };
             let upto = upto.min(applied);
@@ -119,7 +119,7 @@ impl<L: Log> Group<L> {
         self.purge(upto, false).await
     }
 
-    /// How much may go of what is settled, as far as others have it; `None` when nothing may.
+    /// How much may go of what is compacted, as far as others have it; `None` when nothing may.
     fn hold_back(&self, upto: Index) -> Option<Index> {
         let mut held = self.held.lock();
         let lowest = self.replication().into_values().min();

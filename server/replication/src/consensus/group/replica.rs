@@ -26,9 +26,9 @@ use crate::consensus::adapters::instance::Instance;
 use crate::consensus::adapters::state_machine::{Applier, check_snapshot};
 use crate::consensus::exchange::beats;
 use crate::consensus::exchange::disks::Disks;
-use crate::consensus::exchange::remote::{Answers, Ballot, Remote};
+use crate::consensus::exchange::remote::{AppendResponses, Ballot, Remote};
 use crate::consensus::exchange::responder::{Append, Destination, Responder};
-use crate::consensus::exchange::staging::{self, Piece, StageAnswer, Staging};
+use crate::consensus::exchange::staging::{self, Piece, StageResponse, Staging};
 use crate::consensus::recovery::conflicts::Conflicts;
 use crate::consensus::recovery::floors::Floors;
 use crate::consensus::shared::api::{Error, Leadership, ReplicaId};
@@ -239,7 +239,7 @@ impl<L: Log> Remote for Replica<L> {
         self: Arc<Self>,
         first: Append,
         requests: BoxStream<'static, AppendEntriesRequest<Types>>,
-    ) -> BoxFuture<'static, Option<(Append, Answers)>> {
+    ) -> BoxFuture<'static, Option<(Append, AppendResponses)>> {
         Box::pin(async move {
             let (first, raft) = self.offer(first).await?;
             Some((
@@ -355,7 +355,7 @@ impl<L: Log> Remote for Replica<L> {
     }
 
     /// It goes on to its end once begun, so that nobody takes over in the middle of it.
-    fn stage(self: Arc<Self>, piece: Piece) -> BoxFuture<'static, Result<StageAnswer, String>> {
+    fn stage(self: Arc<Self>, piece: Piece) -> BoxFuture<'static, Result<StageResponse, String>> {
         Box::pin(to_the_end(async move {
             let staging = Arc::clone(&self.staging).lock_owned().await;
             let known = self.asked().await?.server_metrics().borrow_watched().vote;
@@ -367,7 +367,7 @@ impl<L: Log> Remote for Replica<L> {
                 }
                 staging::take(staging, self.applier.log(), piece).await?;
             }
-            Ok(StageAnswer { vote, held })
+            Ok(StageResponse { vote, held })
         }))
     }
 

@@ -27,7 +27,7 @@ use crate::consensus::adapters::log_store::LogStore;
 use crate::consensus::adapters::network::Ways;
 use crate::consensus::adapters::patience::Patience;
 use crate::consensus::adapters::state_machine::Applier;
-use crate::consensus::adapters::transfer::Settled;
+use crate::consensus::adapters::transfer::CompactedSource;
 use crate::consensus::recovery::faults;
 use crate::consensus::shared::api::{Error, ReplicaId};
 use crate::consensus::shared::codec::{self, stored_vote};
@@ -106,7 +106,7 @@ impl<L: Log> Switch<L> {
     pub(super) async fn begin_anew(self: Arc<Self>) -> Result<(), Error> {
         let _changing = self.changing.lock().await;
         let Some(before) = self.replica.running() else { return Ok(()) };
-        // Whatever waits for the old one is answered that it has stopped.
+        // Whatever waits for the old one is told that it has stopped.
         before.shutdown().await;
         self.restart().await
     }
@@ -262,7 +262,7 @@ pub(super) async fn instance<L: Log>(
     let config = Arc::new(config::config(log.id()).validate().map_err(|e| e.to_string())?);
     let mut tries = 0;
     let started = loop {
-        let source = Settled::new(log.clone(), applier.transfers().clone());
+        let source = CompactedSource::new(log.clone(), applier.transfers().clone());
         let ways = Ways {
             outbound: Arc::clone(&network.outbound),
             group: log.id().0,

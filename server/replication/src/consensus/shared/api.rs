@@ -53,17 +53,17 @@ pub struct Committed<'a> {
     pub payload: &'a [u8],
 }
 
-/// The answer to a proposal once it is applied.
+/// The response to a proposal once it is applied.
 #[derive(Debug, Clone)]
 pub struct Applied {
     /// Offset of the batch's first record.
     pub base_offset: Offset,
-    /// What the state machine answered to a command.
+    /// What the state machine returned for a command.
     pub reply: Bytes,
 }
 
 impl Applied {
-    /// The answer to what was put into the log as something that does nothing.
+    /// The response to what was put into the log as something that does nothing.
     pub(crate) fn nothing() -> Self {
         Self { base_offset: Offset(-1), reply: Bytes::new() }
     }
@@ -90,10 +90,10 @@ pub trait StateMachine: std::fmt::Debug + Send + Sync + 'static {
     }
 
     /// Applies one entry and returns the reply for its proposer. Must not fail: an entry it does not
-    /// understand is answered, not refused.
+    /// understand gets a response, not a refusal.
     fn apply(&mut self, entry: &Committed) -> Bytes;
 
-    /// Called when the first entry of a new leader is applied: from now on it may answer. That entry stands at `next_offset`.
+    /// Called when the first entry of a new leader is applied: from now on it may serve requests. That entry stands at `next_offset`.
     fn new_term(&mut self, _term: Term, _next_offset: Offset) {}
 
     /// Forgets the batches from `next_offset` on, which a power cut has taken from the leader. False if it cannot.
@@ -137,7 +137,7 @@ pub struct Leadership {
     pub local: bool,
 }
 
-/// Why a proposal or a linearizable read got no answer.
+/// Why a proposal or a linearizable read got no response.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     /// Another replica leads, or none does: the client refreshes its metadata.
@@ -146,7 +146,7 @@ pub enum Error {
     /// The group is stopping or has failed.
     #[error("the partition replica has stopped")]
     Stopped,
-    /// Too few of the other replicas answered in time; whether it happens yet is unknown.
+    /// Too few of the other replicas responded in time; whether it happens yet is unknown.
     #[error("timed out waiting for a majority of replicas")]
     Timeout,
     /// Members cannot change that way, or another change is under way.

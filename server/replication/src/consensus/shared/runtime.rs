@@ -1,6 +1,6 @@
 //! openraft's runtime: tokio's, with smaller channels. Tests also replace what a simulation must be able to repeat.
 //!
-//! A tokio channel allocates room for 32 messages at a time, and a Raft instance has several with messages of about 200 bytes.
+//! A tokio channel allocates space for 32 messages at a time, and a Raft instance has several with messages of about 200 bytes.
 //! Boxed messages save a third of an idle replica's memory.
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! Lets Raft groups wait for a full write queue without blocking the runtime.
 //!
-//! The engine blocks its caller while the queue is full. With every worker thread blocked that way a node answers no pings, and
+//! The engine blocks its caller while the queue is full. With every worker thread blocked that way a node responds to no pings, and
 //! a busy disk looks like a dead node: its partitions get new leaders, and producers resend batches that are in the log.
 //!
 //! Invariant: one thread of the blocking pool waits for the queue, however many groups do; they go on in order of arrival.

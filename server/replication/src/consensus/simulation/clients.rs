@@ -19,7 +19,7 @@ use crate::partition::{Appended, Appending, Error};
 const IN_FLIGHT_MAX: u64 = 5;
 /// After so many of a thousand sends a producer is silent for a while, so that others come to be all that is new.
 const LONG_PAUSES: u64 = 60;
-/// How long a client waits for one answer.
+/// How long a client waits for one response.
 const PATIENCE: Duration = Duration::from_secs(4);
 
 /// Whether the clients go on.
@@ -39,15 +39,15 @@ pub(super) fn target(world: &World) -> Option<(Arc<Replica>, CancellationToken)>
     world.draw(|random| random.pick(&leading)).map(|(_, replica, dead)| (replica, dead))
 }
 
-/// An answer, unless it takes too long or the process ends before: then the call is dropped wherever it is.
-pub(super) async fn answer<T>(
+/// A response, unless it takes too long or the process ends before: then the call is dropped wherever it is.
+pub(super) async fn await_response<T>(
     dead: &CancellationToken,
     asked: impl Future<Output = Result<T, Error>>,
 ) -> Result<T, Error> {
     tokio::select! {
         biased;
         () = dead.cancelled() => Err(Error::Stopped),
-        answer = tokio::time::timeout(PATIENCE, asked) => answer.map_err(|_| Error::Timeout)?,
+        response = tokio::time::timeout(PATIENCE, asked) => response.map_err(|_| Error::Timeout)?,
     }
 }
 
@@ -92,7 +92,7 @@ impl Clients {
             pause(&world).await;
             let Some((replica, dead)) = target(&world) else { continue };
             let readable = world.known(|oracle| oracle.readable());
-            if answer(&dead, confirm(Arc::clone(&replica))).await.is_ok() {
+            if await_response(&dead, confirm(Arc::clone(&replica))).await.is_ok() {
                 let end = replica.bounds().high_watermark;
                 world.note(format_args!("{:#x} is read up to {end}", replica.replica().0));
                 world.judge(|oracle| oracle.read(replica.replica(), readable, end));
@@ -118,13 +118,13 @@ pub(super) async fn pause(world: &World) {
     tokio::time::sleep(world.draw(|random| random.millis(world.plan.pause_ms.clone()))).await;
 }
 
-/// Sends all that is not acknowledged, in order, and takes the answers, up to the first that is none.
+/// Sends all that is not acknowledged, in order, and takes the responses, up to the first that is none.
 async fn send(world: &World, unacknowledged: &mut VecDeque<Bytes>) {
     let Some((replica, dead)) = target(world) else { return };
     let mut sent = Vec::new();
     for batch in &*unacknowledged {
         let header = Header::parse(batch).expect("producers make whole batches");
-        match answer(&dead, append(Arc::clone(&replica), batch.clone(), header)).await {
+        match await_response(&dead, append(Arc::clone(&replica), batch.clone(), header)).await {
             Ok(appending) => sent.push((header, appending)),
             Err(error) => {
                 refused(world, &replica, &header, sent.is_empty(), &error);
@@ -134,7 +134,7 @@ async fn send(world: &World, unacknowledged: &mut VecDeque<Bytes>) {
     }
     for (header, appending) in sent {
         let (id, sequence) = (header.producer_id, header.base_sequence);
-        let Appended { offset, .. } = match answer(&dead, appending.appended()).await {
+        let Appended { offset, .. } = match await_response(&dead, appending.appended()).await {
             Ok(appended) => appended,
             Err(error) => {
                 world.note(format_args!("producer {id}: {sequence} comes to nothing: {error}"));

@@ -24,7 +24,7 @@ use crate::consensus::shared::codec;
 use crate::consensus::shared::log::{Done, Log};
 use crate::consensus::shared::runtime::random::Random;
 
-/// Batches that one read gives at most: what is sent of a settled part takes several pieces.
+/// Batches that one read gives at most: what is sent of a compacted part takes several pieces.
 const READ_MAX: usize = 3;
 
 /// The disk of one replica.
@@ -204,38 +204,38 @@ fn staged(payload: Bytes) -> Entry {
     }
 }
 
-/// The log with everything below `rules.until` settled, and how many records go for it; `None` when nothing changes, as when more is
-/// settled already.
+/// The log with everything below `rules.until` compacted, and how many records go for it; `None` when nothing changes, as when more is
+/// compacted already.
 /// Aborted records go at once, a tombstone or marker at the earliest when it is cleaned for the second time.
-fn clean(image: &Image, rules: &CleanRules) -> Option<(image::Settled, u64)> {
-    let settled = image.settled.end();
-    if settled > rules.until {
+fn clean(image: &Image, rules: &CleanRules) -> Option<(image::Compacted, u64)> {
+    let compacted = image.compacted.end();
+    if compacted > rules.until {
         return None;
     }
     let behind = image.entries.values().filter(|entry| entry.kind == EntryKind::Batch);
-    let mut new = behind.filter(|e| e.base_offset >= settled && e.next_offset() <= rules.until);
+    let mut new = behind.filter(|e| e.base_offset >= compacted && e.next_offset() <= rules.until);
     let upto = new
         .next_back()
         .map(|last| (LogId { term: last.term, index: last.index }, last.next_offset()));
-    let end = upto.map_or(settled, |(_, end)| end);
+    let end = upto.map_or(compacted, |(_, end)| end);
     let (mut newest, mut committed) = (BTreeMap::new(), BTreeSet::new());
     for record in image.records(rules.until) {
         committed.insert(record.offset);
         newest.insert(record.key, record.offset);
     }
     let mut cleaned =
-        image::Settled { upto: upto.or(image.settled.upto), ..image::Settled::default() };
+        image::Compacted { upto: upto.or(image.compacted.upto), ..image::Compacted::default() };
     let mut removed = 0;
     for batch in image.batches(image.log_start, end) {
         let payload = retain(&batch.payload, |record| {
             let last = newest.get(&record.key).is_none_or(|newest| *newest <= record.offset);
-            let expired = rules.delete_retention_ms == 0 && record.offset < settled;
+            let expired = rules.delete_retention_ms == 0 && record.offset < compacted;
             committed.contains(&record.offset) && last && !(record.is_tombstone && expired)
         });
         let left = records(&payload).len();
         removed += (records(&batch.payload).len() - left) as u64;
         let last = Offset(batch.next_offset().0 - 1);
-        let is_expired = rules.delete_retention_ms == 0 && last < settled;
+        let is_expired = rules.delete_retention_ms == 0 && last < compacted;
         let is_live_marker = batch::Marker::parse(&payload).is_some() && !is_expired;
         if left > 0 || is_live_marker || rules.kept.binary_search(&last).is_ok() {
             let batch = Entry { payload, ..batch.clone() };
@@ -400,23 +400,23 @@ impl Log for DiskLog {
         self.submit(None, |image| {
             let cleaned = clean(image, rules);
             step.removed = cleaned.as_ref().map_or(0, |(_, removed)| *removed);
-            Ok(cleaned.map(|(settled, _)| Change::Settle(settled)))
+            Ok(cleaned.map(|(compacted, _)| Change::Compact(compacted)))
         })?;
         Ok(step)
     }
 
     fn settled(&self) -> Option<Settled> {
         let inner = self.disk.inner.lock();
-        let (upto, next_offset) = inner.memory.settled.upto?;
+        let (upto, next_offset) = inner.memory.compacted.upto?;
         Some(Settled { upto, next_offset, bytes: 0 })
     }
 
     fn cleaned_until(&self) -> Offset {
-        self.disk.inner.lock().memory.settled.end()
+        self.disk.inner.lock().memory.compacted.end()
     }
 
     fn settled_batches(&self, from: Offset, until: Offset, bytes: usize) -> Result<Vec<Entry>> {
-        let end = self.disk.inner.lock().memory.settled.end();
+        let end = self.disk.inner.lock().memory.compacted.end();
         self.read(from, until.min(end), bytes)
     }
 

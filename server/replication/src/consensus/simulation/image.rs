@@ -24,7 +24,7 @@ pub(super) enum Change {
     Vote(Bytes),
     Checkpoint(Bytes),
     LogStart(Offset),
-    Settle(Settled),
+    Compact(Compacted),
     Aborted(Aborted),
     /// Batches of another replica: whether they are the first, and whether they are all below an offset.
     Stage {
@@ -36,13 +36,13 @@ pub(super) enum Change {
 
 /// What cleaning left of a log, by base offset.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Settled {
+pub(super) struct Compacted {
     pub(super) batches: BTreeMap<i64, Entry>,
     /// The last batch that it stands for, and the offset behind it.
     pub(super) upto: Option<(LogId, Offset)>,
 }
 
-impl Settled {
+impl Compacted {
     /// The offset behind it.
     pub(super) fn end(&self) -> Offset {
         self.upto.map_or(Offset(0), |(_, end)| end)
@@ -60,7 +60,7 @@ pub(super) struct Image {
     pub(super) vote: Option<Bytes>,
     pub(super) committed: Option<Bytes>,
     pub(super) checkpoint: Option<Bytes>,
-    pub(super) settled: Settled,
+    pub(super) compacted: Compacted,
     /// The aborted index, by marker.
     aborted: BTreeMap<Offset, Aborted>,
     staged: BTreeMap<i64, Entry>,
@@ -116,9 +116,9 @@ impl Image {
             Change::Checkpoint(checkpoint) => self.checkpoint = Some(checkpoint.clone()),
             Change::LogStart(start) => {
                 self.log_start = *start;
-                self.settled.batches.retain(|_, batch| batch.next_offset() > *start);
+                self.compacted.batches.retain(|_, batch| batch.next_offset() > *start);
             }
-            Change::Settle(settled) => self.settled = settled.clone(),
+            Change::Compact(compacted) => self.compacted = compacted.clone(),
             Change::Aborted(aborted) => _ = self.aborted.insert(aborted.marker, *aborted),
             Change::Stage { begin, batches, complete } => self.stage(*begin, batches, *complete),
         }
@@ -148,7 +148,7 @@ impl Image {
         let next = upto.index.0 + 1;
         self.entries = self.entries.split_off(&next);
         self.purged = Some((upto, next_offset));
-        if self.settled.end() < next_offset {
+        if self.compacted.end() < next_offset {
             self.log_start = self.log_start.max(next_offset);
         }
         let begun = self.epochs.partition_point(|epoch| epoch.first_index.0 <= next);
@@ -161,10 +161,10 @@ impl Image {
         self.purged = Some((boundary, next_offset));
         let staged = std::mem::take(&mut self.staged);
         if self.staged_below.take() == Some(next_offset) {
-            self.settled = Settled { batches: staged, upto: Some((boundary, next_offset)) };
+            self.compacted = Compacted { batches: staged, upto: Some((boundary, next_offset)) };
             self.log_start = Offset(0);
         } else {
-            self.settled = Settled::default();
+            self.compacted = Compacted::default();
             self.log_start = next_offset;
         }
     }
@@ -178,20 +178,20 @@ impl Image {
         self.staged_below = complete;
     }
 
-    /// The batches that end behind `from` and not behind `until`, settled or not.
+    /// The batches that end behind `from` and not behind `until`, compacted or not.
     pub(super) fn batches(&self, from: Offset, until: Offset) -> impl Iterator<Item = &Entry> {
-        let settled = self.settled.end();
+        let compacted = self.compacted.end();
         let behind = self
             .entries
             .values()
-            .filter(move |entry| entry.kind == EntryKind::Batch && entry.base_offset >= settled);
-        let all = self.settled.batches.values().chain(behind);
+            .filter(move |entry| entry.kind == EntryKind::Batch && entry.base_offset >= compacted);
+        let all = self.compacted.batches.values().chain(behind);
         all.filter(move |batch| batch.next_offset() > from && batch.next_offset() <= until)
     }
 
     /// Aborted transactions count only while their marker is not below this.
     pub(super) fn aborted_floor(&self) -> Offset {
-        self.log_start.max(self.settled.end())
+        self.log_start.max(self.compacted.end())
     }
 
     /// The aborted transactions that overlap `from..until`. Like the engine, it trusts `stable` to end the search.

@@ -187,7 +187,7 @@ impl Incidents {
         }
     }
 
-    /// Forgets entries below the log start, or that are settled, on some replica.
+    /// Forgets entries below the log start, or that are compacted, on some replica.
     fn purge(&self) {
         let mut running = self.world.running();
         // What a leader forgets it cannot send any more.
@@ -203,7 +203,7 @@ impl Incidents {
         let below: Vec<Index> = disk.memory(|image| {
             let last = image.state().last.map_or(Index(0), |last| last.index);
             let entries = image.entries.values();
-            let free = image.log_start.max(image.settled.end());
+            let free = image.log_start.max(image.compacted.end());
             let below = entries.take_while(|e| e.next_offset() <= free && e.index < last);
             below.map(|entry| entry.index).collect()
         });

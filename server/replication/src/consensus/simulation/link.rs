@@ -1,4 +1,4 @@
-//! What is between the nodes of a simulation: requests and answers as the bytes of their frames, late, lost or cut off.
+//! What is between the nodes of a simulation: requests and responses as the bytes of their frames, late, lost or cut off.
 //!
 //! Requests of one lane arrive in their order, as over a connection, except those that arrive only after they were given
 //! up: such a one was on its way when its connection was lost. Some arrive once more later, which no connection lets happen
@@ -32,11 +32,11 @@ enum Fate {
     },
     /// Its sender gives it up before it arrives.
     Late,
-    /// It is carried out, and the answer gets lost.
-    Unanswered,
+    /// It is carried out, and the response gets lost.
+    ResponseLost,
 }
 
-type Answer = Result<Response, String>;
+type CallResult = Result<Response, String>;
 
 /// A request on its way.
 struct Letter {
@@ -45,7 +45,7 @@ struct Letter {
     to: i32,
     request: Request,
     payloads: Vec<Bytes>,
-    answer: oneshot::Sender<Answer>,
+    responder: oneshot::Sender<CallResult>,
 }
 
 /// The lanes between the nodes, each with what is on its way.
@@ -97,12 +97,18 @@ impl Link {
             tokio::time::sleep(delay).await;
             return Err(unreachable("the connection was lost"));
         }
-        let (answer, answered) = oneshot::channel();
+        let (responder, receiver) = oneshot::channel();
         let (request, payloads) =
             loopback::arrive(request, payloads).expect("what a node sends is well-formed");
         self.notice(&request);
-        let letter =
-            Letter { due: Instant::now() + delay, from: self.node, to, request, payloads, answer };
+        let letter = Letter {
+            due: Instant::now() + delay,
+            from: self.node,
+            to,
+            request,
+            payloads,
+            responder,
+        };
         if self.world.draw(|random| random.chance(self.world.plan.twice)) {
             self.send_again(&letter);
         }
@@ -117,10 +123,10 @@ impl Link {
                 return Err(unreachable("the connection was lost, with something on its way"));
             }
             Fate::Lost { .. } => {}
-            Fate::Arrives | Fate::Unanswered => self.send(lane, letter),
+            Fate::Arrives | Fate::ResponseLost => self.send(lane, letter),
         }
         let lost = fate != Fate::Arrives;
-        match tokio::time::timeout(timeout, answered).await {
+        match tokio::time::timeout(timeout, receiver).await {
             Ok(Ok(Ok(response))) if !lost => Ok(response),
             Ok(Ok(Err(reason))) if !lost => Err(peer::Error::Refused { node: to, reason }),
             Ok(_) => Err(unreachable("the connection was lost")),
@@ -128,12 +134,12 @@ impl Link {
         }
     }
 
-    /// Has a request arrive another time, with whatever was sent since before it; nobody waits for that answer.
+    /// Has a request arrive another time, with whatever was sent since before it; nobody waits for that response.
     fn send_again(&self, letter: &Letter) {
         let due = letter.due + self.world.draw(|random| random.millis(1..2000));
-        let (answer, _) = oneshot::channel();
+        let (responder, _) = oneshot::channel();
         let (request, payloads) = (letter.request.clone(), letter.payloads.clone());
-        let again = Letter { due, request, payloads, answer, ..*letter };
+        let again = Letter { due, request, payloads, responder, ..*letter };
         let world = Arc::clone(&self.world);
         tokio::spawn(async move {
             tokio::time::sleep_until(due).await;
@@ -144,7 +150,7 @@ impl Link {
     fn fate(&self) -> Fate {
         let (lost, late) = (self.world.plan.lost, self.world.plan.late);
         self.world.draw(|random| match random.within(0..1000) {
-            dice if dice < lost && random.chance(300) => Fate::Unanswered,
+            dice if dice < lost && random.chance(300) => Fate::ResponseLost,
             dice if dice < lost => Fate::Lost { silent: random.chance(200) },
             dice if dice < lost + late => Fate::Late,
             _ => Fate::Arrives,
@@ -187,31 +193,31 @@ async fn carry(world: Arc<World>, mut letters: mpsc::UnboundedReceiver<Letter>) 
     }
 }
 
-/// Hands a request to whoever runs on its node, and sees to it that the answer gets back.
+/// Hands a request to whoever runs on its node, and sees to it that the response gets back.
 async fn deliver(world: &Arc<World>, letter: Letter) {
-    let Letter { from, to, request, payloads, answer, .. } = letter;
+    let Letter { from, to, request, payloads, responder, .. } = letter;
     let Some(process) = world.process(to) else { return };
     if world.is_cut(from, to) {
-        return lose(world, answer);
+        return lose(world, responder);
     }
     let asked = Asked::of(&request);
-    let (reply, answered) = loopback::reply().await;
+    let (reply, receiver) = loopback::reply().await;
     process.network.router().serve(Incoming { from, request, payloads, reply });
     let world = Arc::clone(world);
     tokio::spawn(async move {
         let given = tokio::select! {
             biased;
             () = process.dead.cancelled() => return,
-            given = answered.get() => given,
+            given = receiver.get() => given,
         };
         if let Some(asked) = asked {
-            asked.answered(&world, from, to, &given);
+            asked.note_response(&world, from, to, &given);
         }
         tokio::time::sleep(world.draw(|random| random.millis(world.plan.delay_ms.clone()))).await;
         if world.is_cut(to, from) {
-            return lose(&world, answer);
+            return lose(&world, responder);
         }
-        let _ = answer.send(given);
+        let _ = responder.send(given);
     });
 }
 
@@ -240,7 +246,7 @@ impl Asked {
         }
     }
 
-    fn answered(&self, world: &World, from: i32, to: i32, given: &Answer) {
+    fn note_response(&self, world: &World, from: i32, to: i32, given: &CallResult) {
         match (self, given) {
             (Self::Vote { voter, vote, pre }, Ok(Response::Voted(voted))) => {
                 let proto::RaftVote { term, replica, .. } = *vote;
@@ -266,11 +272,11 @@ impl Asked {
 }
 
 /// Half of what is lost its sender hears of; for the rest it waits.
-fn lose(world: &World, answer: oneshot::Sender<Answer>) {
+fn lose(world: &World, responder: oneshot::Sender<CallResult>) {
     if world.draw(|random| random.chance(500)) {
         tokio::spawn(async move {
-            let mut answer = answer;
-            answer.closed().await;
+            let mut responder = responder;
+            responder.closed().await;
         });
     }
 }

@@ -254,16 +254,16 @@ impl Oracle {
         &self,
         replica: ReplicaId,
         offset: Offset,
-        answer: &Result<Offset, partition::Error>,
+        result: &Result<Offset, partition::Error>,
     ) -> Verdict {
-        let wrong = match answer {
+        let wrong = match result {
             Ok(start) => *start < offset,
             Err(error) => {
                 matches!(error, partition::Error::Log(EngineError::OffsetOutOfRange { .. }))
             }
         };
         must(!wrong, || {
-            format!("{:#x} was to delete what is before {offset}, and said {answer:?}", replica.0)
+            format!("{:#x} was to delete what is before {offset}, and said {result:?}", replica.0)
         })
     }
 

@@ -15,7 +15,7 @@ use jangbu_panics::sync::Mutex;
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
-use super::clients::{Clients, answer, pause, target};
+use super::clients::{Clients, await_response, pause, target};
 use super::records::{batch, delivered, transactional};
 use super::world::{Replica, World};
 use crate::partition::{Error, Guard};
@@ -187,7 +187,7 @@ impl Transactor {
             let guard = if self.is_v2 { guard.map(Guard::for_v2) } else { guard };
             replica.append_guarded(-1, None, guard, bytes, &header).await?.appended().await
         };
-        let appended = answer(&dead, serving).await;
+        let appended = await_response(&dead, serving).await;
         world.note(format_args!("producer {id}: {sequence} of epoch {epoch}: {appended:?}"));
         let offset = appended?.offset;
         world.judge(|oracle| oracle.ledger.acknowledged(&header, offset));
@@ -223,7 +223,7 @@ impl Transactor {
 
     async fn send_marker(&self, marker: Marker, number: i64) -> Result<(), Error> {
         let (replica, dead) = target(&self.world).ok_or(Error::NotLeader)?;
-        let sent = answer(&dead, replica.append_decision(marker, self.is_v2, number)).await;
+        let sent = await_response(&dead, replica.append_decision(marker, self.is_v2, number)).await;
         self.world.note(format_args!("{marker:?} of {number}: {sent:?}"));
         sent
     }
@@ -243,7 +243,7 @@ pub(super) async fn consume(clients: Arc<Clients>, world: Arc<World>) {
         let back = world.draw(|random| random.within(0..(end - start).unsigned_abs().min(80) + 1));
         let from = Offset(end - i64::try_from(back).expect("offsets are small"));
         let delay = world.draw(|random| random.millis(0..80));
-        let _ = answer(&dead, fetch(&world, &replica, from, delay)).await;
+        let _ = await_response(&dead, fetch(&world, &replica, from, delay)).await;
     }
 }
 
@@ -261,7 +261,7 @@ pub(super) async fn fetch(
             (from >= image.log_start).then(|| batches.cloned().collect::<Vec<_>>())
         });
         sleep(delay).await;
-        // Out of range, which a consumer answers by starting elsewhere.
+        // Out of range, which a consumer handles by starting elsewhere.
         found.ok_or(Error::Interrupted)
     };
     let list = move |end| async move { Ok(disk.memory(|image| image.aborted(from, end))) };

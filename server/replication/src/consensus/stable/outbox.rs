@@ -32,7 +32,7 @@ pub(crate) const ENTRIES_MAX: u64 = 2048;
 /// A frame is full with this much payload. Two batches of 1 MB do not share one.
 const FRAME_BYTES: usize = 768 << 10;
 const FRAMES_MAX: usize = 32;
-/// A new frame has room for the groups that are queued, up to this many.
+/// A new frame has space for the groups that are queued, up to this many.
 const RESERVED_MAX: usize = 256;
 /// A commit index waits for another frame for between one and two of these.
 const LINGER: Duration = Duration::from_millis(3);
@@ -134,8 +134,9 @@ impl Outbox {
                     std::mem::swap(feeds, &mut self.queues.lock().feeds[urgency as usize]);
                 }
                 let Some(feed) = feeds.pop_front() else { break };
-                let room = bytes_max.saturating_sub(bytes);
-                let part = feed.upgrade().and_then(|feed| feed.pull(node, urgency, room, payloads));
+                let bytes_left = bytes_max.saturating_sub(bytes);
+                let part =
+                    feed.upgrade().and_then(|feed| feed.pull(node, urgency, bytes_left, payloads));
                 let Some(part) = part else {
                     payloads.clear();
                     continue;

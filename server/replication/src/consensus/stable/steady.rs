@@ -48,7 +48,7 @@ use crate::repair::Repairs;
 
 /// How often a transition checks whether the work in progress has ended.
 pub(crate) const POLL: Duration = Duration::from_millis(1);
-/// An empty queue keeps room for this many elements.
+/// An empty queue keeps space for this many elements.
 const CAPACITY_KEPT: usize = 16;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]

@@ -1,7 +1,7 @@
 //! Which transactional batches and markers a leader admits, whether earlier ones are committed or still in flight.
 
 use super::*;
-use crate::fixtures::{header, marker, room};
+use crate::fixtures::{budget, header, marker};
 use crate::producers::checkpoint;
 
 const ID: i64 = 7;
@@ -216,8 +216,8 @@ fn plain(producer_id: i64, sequence: i32) -> Header {
 fn without_memory_no_producer_is_refused_and_every_retry_is_known_until_it_expires() {
     const COUNT: i64 = 2000;
     let dir = tempfile::tempdir().unwrap();
-    let room = room(dir.path(), 0);
-    let new = || Tables::new(Arc::clone(&room));
+    let budget = budget(dir.path(), 0);
+    let new = || Tables::new(Arc::clone(&budget));
     let (mut leader, mut follower, mut restarted) = (new(), new(), new());
     for id in 0..COUNT {
         assert_eq!(leader.judge(&plain(id, 0), None, || false), APPEND);
@@ -225,9 +225,9 @@ fn without_memory_no_producer_is_refused_and_every_retry_is_known_until_it_expir
         follower.apply(&plain(id, 0), Offset(id));
     }
     let stored = checkpoint::encode(&leader.producers, &Default::default());
-    let (producers, _) = checkpoint::decode(&stored, Arc::clone(&room)).unwrap();
+    let (producers, _) = checkpoint::decode(&stored, Arc::clone(&budget)).unwrap();
     restarted.replace(producers, OpenTransactions::default());
-    assert_eq!(room.used_bytes(), 0);
+    assert_eq!(budget.used_bytes(), 0);
     for tables in [&mut leader, &mut follower, &mut restarted] {
         tables.expire(0);
         tables.expire(0);
@@ -239,7 +239,7 @@ fn without_memory_no_producer_is_refused_and_every_retry_is_known_until_it_expir
         tables.expire(1);
         assert_eq!(tables.producers.described(&tables.open).len(), 1);
     }
-    assert_eq!(room.spilled_bytes(), 0);
+    assert_eq!(budget.spilled_bytes(), 0);
 }
 
 #[test]

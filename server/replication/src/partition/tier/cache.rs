@@ -2,9 +2,9 @@
 //!
 //! Invariants:
 //! - Loads in flight count against the capacity. Only a value that exceeds it alone is admitted beyond it.
-//! - Misses get room in the order of their arrival, and a value stays until it is consumed or its reader has been silent for
+//! - Misses get memory in the order of their arrival, and a value stays until it is consumed or its reader has been silent for
 //!   [`GRACE`]. So any number of readers makes progress.
-//! - Read-ahead takes only room that no miss is waiting for.
+//! - Read-ahead takes only memory that no miss is waiting for.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -107,7 +107,7 @@ impl<V> State<V> {
         self.bytes -= self.slots.remove(&key).map_or(0, |slot| slot.bytes);
     }
 
-    /// Reserves room for a load, if evictions can bring the total down to `limit`.
+    /// Reserves memory for a load, if evictions can bring the total down to `limit`.
     fn admit(&mut self, bytes: usize, limit: usize) -> bool {
         if self.loads >= LOADS_MAX {
             return false;
@@ -173,7 +173,7 @@ impl<V: Send + Sync + 'static> Cache<V> {
             drop(state);
             let (cache, load) = (Arc::clone(self), load());
             platform::spawn(async move {
-                if is_admitted || cache.wait_for_room(key, bytes).await {
+                if is_admitted || cache.wait_for_memory(key, bytes).await {
                     cache.finish(key, load.await);
                 }
             });
@@ -181,7 +181,7 @@ impl<V: Send + Sync + 'static> Cache<V> {
         Err(miss)
     }
 
-    /// Reads `run` ahead. Its first consecutive misses get room together or not at all, so that they can share a request.
+    /// Reads `run` ahead. Its first consecutive misses get memory together or not at all, so that they can share a request.
     ///
     /// `load` gets their positions in `run`, and returns a load for each.
     pub(super) fn read_ahead(
@@ -228,7 +228,7 @@ impl<V: Send + Sync + 'static> Cache<V> {
     }
 
     /// False if the reader has left meanwhile.
-    async fn wait_for_room(&self, key: Key, bytes: usize) -> bool {
+    async fn wait_for_memory(&self, key: Key, bytes: usize) -> bool {
         let _turn = self.turn.lock().await;
         loop {
             {
@@ -273,7 +273,7 @@ impl<V: Send + Sync + 'static> Cache<V> {
         self.freed.notify_one();
     }
 
-    /// Whether misses are waiting for room.
+    /// Whether misses are waiting for memory.
     pub(super) fn is_contended(&self) -> bool {
         self.state.lock().queued > 0
     }

@@ -148,7 +148,7 @@ impl Partition {
     /// Loads about `depth` blocks from `from` on, and the indexes for as many again.
     fn read_remote_ahead(&self, view: &View<'_>, from: i64, depth: usize) {
         let (cache, depth) = (&self.disk.remote.blocks, depth.min(self.disk.remote.depth_max()));
-        // Looking up blocks would also protect them from eviction, while their reader waits for room.
+        // Looking up blocks would also protect them from eviction, while their reader waits for memory.
         if depth == 0 || cache.is_contended() {
             return;
         }

@@ -12,7 +12,7 @@ const GROWTH: usize = 4;
 
 #[derive(Debug)]
 struct Stream {
-    /// Where its next read may begin: a response may have had no room for the last one.
+    /// Where its next read may begin: a response may have had no space for the last one.
     next: RangeInclusive<i64>,
     depth: usize,
 }

@@ -90,7 +90,7 @@ impl View<'_> {
         disk.remote.blocks.get(slot, self.need, progress, load)
     }
 
-    /// Starts to load the blocks `numbers` with one request, if the cache has room.
+    /// Starts to load the blocks `numbers` with one request, if the cache has space.
     pub(super) fn read_ahead(
         &self,
         segment: &Extent,

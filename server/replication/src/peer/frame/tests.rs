@@ -255,6 +255,6 @@ fn a_response_says_what_came_out_or_why_nothing_did() {
     assert_eq!(taken(response), (4, Ok(pong.clone().unwrap())));
     let refused = Response { sequence: 5, error: "no".to_owned(), body: pong };
     assert_eq!(taken(refused), (5, Err("no".to_owned())));
-    let (_, answer) = taken(Response { sequence: 6, error: String::new(), body: None });
-    assert!(answer.is_err(), "an answer of a kind unknown here is none");
+    let (_, result) = taken(Response { sequence: 6, error: String::new(), body: None });
+    assert!(result.is_err(), "a response of a kind unknown here is none");
 }

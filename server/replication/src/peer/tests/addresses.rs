@@ -81,8 +81,8 @@ async fn a_first_address_that_drops_packets_hides_no_other() {
     let one = start().await;
     one.peers.set_addresses([(2, name.clone())].into());
     connects(&one, 2).await;
-    let answer = start().await.peers.ask(&name, Request::Locate(Locate {}), LONG).await;
-    assert!(matches!(answer, Ok(Response::Located(_))), "{answer:?}");
+    let response = start().await.peers.ask(&name, Request::Locate(Locate {}), LONG).await;
+    assert!(matches!(response, Ok(Response::Located(_))), "{response:?}");
     let probe = timeout(LONG, start().await.peers.connect(&name)).await.unwrap().unwrap();
     assert_eq!(probe.peer_addr().unwrap(), loopback(1, port(&two)));
 }
@@ -122,8 +122,8 @@ async fn a_node_outside_the_cluster_can_neither_announce_nor_read_addresses() {
     let outside = Identity { cluster_id: String::new(), ..identity(2) };
     let outside = Peers::with_settings(outside, settings());
     outside.advertise("elsewhere.example:1".to_owned());
-    let answer = outside.ask(&one.address, Request::Locate(Locate {}), LONG).await;
-    assert!(matches!(answer, Err(Error::Refused { node: 1, .. })), "{answer:?}");
+    let response = outside.ask(&one.address, Request::Locate(Locate {}), LONG).await;
+    assert!(matches!(response, Err(Error::Refused { node: 1, .. })), "{response:?}");
     assert_eq!(one.peers.addresses()[&2], one.address);
 }
 

@@ -32,13 +32,13 @@ async fn large_requests_cross_every_lane_over_tls() {
     let (one, mut two) = pair(secured(SECRET, PeerAuthMode::Required)).await;
     let request = Request::Forward(Forward { command: vec![7; 9 << 20].into() });
     for lane in LANES {
-        let answer = async {
+        let responding = async {
             let incoming = two.next().await;
             assert!(incoming.request == request);
             incoming.reply.send(Ok(forwarded(8)));
         };
         let call = one.peers.call(2, lane, request.clone(), Vec::new(), LONG);
-        assert_eq!(tokio::join!(call, answer).0, Ok(forwarded(8)));
+        assert_eq!(tokio::join!(call, responding).0, Ok(forwarded(8)));
     }
     one.sees(2, true).await;
     two.stop().await;
@@ -127,7 +127,7 @@ async fn a_handshake_that_stalls_times_out_at_both_ends_without_a_fallback() {
 }
 
 #[tokio::test]
-async fn a_secured_node_that_answers_no_pings_is_not_alive() {
+async fn a_secured_node_that_ignores_pings_is_not_alive() {
     let (silence_max, required) =
         (Duration::from_millis(500), secured(SECRET, PeerAuthMode::Required));
     let auth = required.auth.clone().unwrap();

@@ -1,20 +1,20 @@
-//! Whoever sends more than there is room for waits, and loses neither order nor requests.
+//! Whoever sends more than there is capacity for waits, and loses neither order nor requests.
 
 use super::{Node, identity, pair, settings, *};
-use crate::peer::answers::{self, Answers};
-use crate::peer::link;
+use crate::peer::answers::{self, Responses};
+use crate::peer::channel;
 use crate::peer::writer::Source;
 
 fn flight(requests: usize, bytes: usize) -> Settings {
-    Settings { flight: link::Bounds { requests, bytes, waiting: 10 }, ..settings() }
+    Settings { flight: channel::Bounds { requests, bytes, waiting: 10 }, ..settings() }
 }
 
 fn counts(node: &Node, lane: Lane) -> (usize, usize) {
-    node.peers.book.peer(2).unwrap().link(lane).counts()
+    node.peers.book.peer(2).unwrap().channel(lane).counts()
 }
 
 #[tokio::test]
-async fn requests_beyond_the_bound_wait_for_answers_in_their_order() {
+async fn requests_beyond_the_bound_wait_for_responses_in_their_order() {
     for settings in [flight(2, 1 << 20), flight(100, 70)] {
         let (one, mut two) = pair(settings).await;
         let mut calls = Vec::new();
@@ -67,7 +67,7 @@ async fn a_request_that_waits_in_vain_is_never_sent() {
 }
 
 #[tokio::test]
-async fn an_answer_that_comes_too_late_makes_room() {
+async fn a_response_that_comes_too_late_frees_its_slot() {
     let (one, mut two) = pair(flight(1, 1 << 20)).await;
     let soon = Duration::from_millis(50);
     let late = begin(one.peers.call(2, Lane::Append, forward(1), Vec::new(), soon)).await;
@@ -118,22 +118,22 @@ async fn a_node_takes_in_no_more_than_it_may_hold() {
 }
 
 #[tokio::test]
-async fn room_is_made_when_an_answer_has_been_written() {
-    let answers = Answers::new(answers::Bounds { requests: 10, bytes: 100 });
-    let small = answers.make_room(60).await;
-    let mut large = begin(answers.make_room(200)).await;
+async fn a_slot_is_freed_when_a_response_has_been_written() {
+    let responses = Responses::new(answers::Bounds { requests: 10, bytes: 100 });
+    let small = responses.reserve(60).await;
+    let mut large = begin(responses.reserve(200)).await;
     small.reply(1).send(Ok(forwarded(1)));
     let mut chunks = std::collections::VecDeque::new();
-    answers.take(&mut chunks);
+    responses.take(&mut chunks);
     assert!(!chunks.is_empty());
     waits(&mut large).await;
-    answers.written();
+    responses.written();
     let alone = large.await;
-    let mut next = begin(answers.make_room(1)).await;
+    let mut next = begin(responses.reserve(1)).await;
     waits(&mut next).await;
     drop(alone.reply(2));
-    answers.take(&mut chunks);
-    answers.written();
+    responses.take(&mut chunks);
+    responses.written();
     next.await;
 }
 

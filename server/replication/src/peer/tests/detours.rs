@@ -48,7 +48,7 @@ async fn the_sender_learns_whether_the_destination_may_have_received_the_request
     let [one, mut two, mut three] = chain().await;
     let call = send(&one, forward(1));
     pass_on(&mut two).await;
-    let _unanswered = receive(&mut three).await;
+    let _pending = receive(&mut three).await;
     three.stop().await;
     assert!(matches!(call.await.unwrap(), Err(ForwardError::Lost(_))));
     two.sees(3, false).await;
@@ -85,7 +85,7 @@ async fn a_request_goes_around_a_blocked_control_connection() {
     while one.peers.reaches(2, 3) != Some(true) || !one.peers.is_open(3, Lane::Control) {
         tokio::task::yield_now().await;
     }
-    one.peers.book.peer(3).unwrap().link(Lane::Control).close("blocked");
+    one.peers.book.peer(3).unwrap().channel(Lane::Control).close("blocked");
     tokio::select! {
         (envelope, _) = receive(&mut two) => assert_eq!(envelope.to, 3),
         direct = send(&one, forward(1)) => panic!("{direct:?}"),

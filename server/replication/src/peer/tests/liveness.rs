@@ -27,7 +27,7 @@ async fn a_node_that_was_started_again_is_alive_with_another_incarnation() {
     let socket = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     socket.set_nonblocking(true).unwrap();
     let listener = || TcpListener::from_std(socket.try_clone().unwrap()).unwrap();
-    // The port stays this test's own, so nobody refuses connections in between: they stay unanswered.
+    // The port stays this test's own, so nobody refuses connections in between: they get no response.
     let settings = Settings { connect_max: Duration::from_millis(100), ..settings() };
     let one = Node::start(identity(1), settings.clone()).await;
     let two = Node::start_at(listener(), identity(2), settings.clone());
@@ -48,17 +48,17 @@ async fn a_node_that_was_started_again_is_alive_with_another_incarnation() {
             loop {
                 match one.call(2, lane, 5).await {
                     Err(Error::Unreachable { .. }) => tokio::task::yield_now().await,
-                    answered => return answered,
+                    response => return response,
                 }
             }
         };
-        let answer = async {
+        let responding = async {
             loop {
                 two.next().await.reply.send(Ok(forwarded(6)));
             }
         };
-        let answered = tokio::select! { answered = call => answered, () = answer => break };
-        assert_eq!(answered, Ok(forwarded(6)));
+        let response = tokio::select! { response = call => response, () = responding => break };
+        assert_eq!(response, Ok(forwarded(6)));
     }
 }
 
@@ -70,15 +70,15 @@ async fn a_node_that_was_gone_before_it_was_found_was_alive_lately_until_it_was_
     let address = socket.local_addr().unwrap().to_string();
     drop(socket);
     one.peers.set_addresses([(2, address)].into());
-    let answer = one.peers.ping(2, Duration::from_secs(10)).await;
-    assert!(matches!(answer, Err(Error::Unreachable { node: 2, .. })), "{answer:?}");
+    let response = one.peers.ping(2, Duration::from_secs(10)).await;
+    assert!(matches!(response, Err(Error::Unreachable { node: 2, .. })), "{response:?}");
     assert!(one.peers.was_alive(2, Duration::from_secs(60)));
     assert!(!one.peers.was_alive(2, Duration::ZERO));
     assert!(!one.peers.was_alive(3, Duration::from_secs(60)), "nobody looks for that one");
 }
 
 #[tokio::test]
-async fn a_node_that_answers_no_pings_is_not_alive() {
+async fn a_node_that_ignores_pings_is_not_alive() {
     let (silence_max, patience) = (Duration::from_millis(500), Duration::from_millis(500));
     let settings = Settings { silence_max, patience, ..settings() };
     let one = Node::start(identity(1), settings).await;

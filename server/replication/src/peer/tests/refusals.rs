@@ -148,14 +148,14 @@ async fn bytes_that_are_no_frame_end_their_connection_and_no_other() {
         let mut stranger = TcpStream::connect(&two.address).await.unwrap();
         stranger.write_all(garbage).await.unwrap();
         let ended = stranger.read(&mut [0; 64]).await;
-        assert!(matches!(ended, Ok(0) | Err(_)), "a stranger was answered");
+        assert!(matches!(ended, Ok(0) | Err(_)), "a stranger got a response");
     }
     for ended in refused {
-        assert!(!matches!(ended, Ok(true)), "it was answered");
+        assert!(!matches!(ended, Ok(true)), "it got a response");
     }
     let call = begin(one.call(2, Lane::Append, 5)).await;
-    let answer = async { two.next().await.reply.send(Ok(forwarded(6))) };
-    assert_eq!(tokio::join!(call, answer).0, Ok(forwarded(6)));
+    let responding = async { two.next().await.reply.send(Ok(forwarded(6))) };
+    assert_eq!(tokio::join!(call, responding).0, Ok(forwarded(6)));
 }
 
 #[tokio::test]
@@ -185,6 +185,6 @@ async fn a_request_that_cannot_be_sent_harms_no_other() {
     let refused = one.peers.call(2, Lane::Append, append, too_many, LONG).await;
     assert!(matches!(refused, Err(Error::Refused { node: 2, .. })), "{refused:?}");
     let call = begin(one.call(2, Lane::Append, 5)).await;
-    let answer = async { two.next().await.reply.send(Ok(forwarded(6))) };
-    assert_eq!(tokio::join!(call, answer).0, Ok(forwarded(6)));
+    let responding = async { two.next().await.reply.send(Ok(forwarded(6))) };
+    assert_eq!(tokio::join!(call, responding).0, Ok(forwarded(6)));
 }

@@ -1,9 +1,9 @@
 //! A table without memory gives the results of one that has all it needs.
 
 use super::*;
-use crate::fixtures::{header, room};
+use crate::fixtures::{budget, header};
 use crate::producers::Producers;
-use crate::producers::room::REPLICA_BYTES;
+use crate::producers::budget::REPLICA_BYTES;
 
 const COUNT: i64 = 2000;
 
@@ -19,8 +19,8 @@ fn write(producers: &mut Producers) {
 #[test]
 fn spilling_changes_no_result() {
     let dir = tempfile::tempdir().unwrap();
-    let room = room(dir.path(), 0);
-    let (mut small, mut large) = (Producers::new(Arc::clone(&room)), Producers::default());
+    let budget = budget(dir.path(), 0);
+    let (mut small, mut large) = (Producers::new(Arc::clone(&budget)), Producers::default());
     let steps: [fn(&mut Producers); 4] = [
         write,
         |it| it.truncate(Offset(COUNT + 100)),
@@ -30,8 +30,8 @@ fn spilling_changes_no_result() {
     for step in steps {
         step(&mut small);
         step(&mut large);
-        assert!(room.spilled_bytes() > 0);
-        assert_eq!(room.used_bytes(), 0);
+        assert!(budget.spilled_bytes() > 0);
+        assert_eq!(budget.used_bytes(), 0);
         assert!(small == large);
         assert_eq!(small.table.last_offset(), large.table.last_offset());
         assert_eq!(small.table.count(), large.table.count());
@@ -42,40 +42,40 @@ fn spilling_changes_no_result() {
         assert!(checkpoint::decode(&stored, Arc::default()).unwrap().0 == large);
     }
     small.forget_silent(Offset(i64::MAX), i64::MAX, |_| false);
-    assert_eq!((small.table.count(), small.checkpoint_bytes(), room.spilled_bytes()), (0, 0, 0));
+    assert_eq!((small.table.count(), small.checkpoint_bytes(), budget.spilled_bytes()), (0, 0, 0));
 }
 
 #[test]
 fn expiry_skips_pages_without_an_old_producer() {
     let dir = tempfile::tempdir().unwrap();
-    let mut producers = Producers::new(room(dir.path(), 0));
+    let mut producers = Producers::new(budget(dir.path(), 0));
     write(&mut producers);
     let Table { pages, share, .. } = &mut producers.table;
     let oldest = pages.iter().map(|(_, it)| it.last_timestamp).min().unwrap();
-    pages.retain(&share.room, Some(oldest), |_, _| false);
+    pages.retain(&share.budget, Some(oldest), |_, _| false);
     let before = pages.count;
     assert!(before > 0);
-    pages.retain(&share.room, Some(oldest + 1), |_, _| false);
+    pages.retain(&share.budget, Some(oldest + 1), |_, _| false);
     assert!(pages.count < before);
 }
 
 #[test]
 fn what_the_disk_does_not_take_stays_in_memory() {
     let dir = tempfile::tempdir().unwrap();
-    let room = room(dir.path(), 0);
+    let budget = budget(dir.path(), 0);
     dir.close().unwrap();
-    let (mut small, mut large) = (Producers::new(Arc::clone(&room)), Producers::default());
+    let (mut small, mut large) = (Producers::new(Arc::clone(&budget)), Producers::default());
     write(&mut small);
     write(&mut large);
     assert!(small.table.pages.count > 0);
-    assert_eq!(room.spilled_bytes(), 0);
+    assert_eq!(budget.spilled_bytes(), 0);
     assert!(small == large);
 }
 
 #[test]
 fn a_producer_with_a_batch_in_flight_is_not_spilled() {
     let dir = tempfile::tempdir().unwrap();
-    let mut producers = Producers::new(room(dir.path(), 0));
+    let mut producers = Producers::new(budget(dir.path(), 0));
     producers.record(&header(COUNT, 0, 0), Offset(0));
     producers.update(COUNT, |entry| entry.propose(&header(COUNT, 0, 1)));
     write(&mut producers);
@@ -83,21 +83,21 @@ fn a_producer_with_a_batch_in_flight_is_not_spilled() {
 }
 
 #[test]
-fn maps_leave_room_for_the_indexes_of_pages() {
+fn maps_leave_memory_for_the_indexes_of_pages() {
     let dir = tempfile::tempdir().unwrap();
-    let share = Share::new(room(dir.path(), 8 * REPLICA_BYTES));
+    let share = Share::new(budget(dir.path(), 8 * REPLICA_BYTES));
     assert!(share.may_double(7 * REPLICA_BYTES));
     assert!(!share.may_double(8 * REPLICA_BYTES));
 }
 
 #[test]
-fn silent_producers_leave_a_crowded_room_to_others() {
+fn silent_producers_leave_a_crowded_budget_to_others() {
     let dir = tempfile::tempdir().unwrap();
-    let room = room(dir.path(), 4 * REPLICA_BYTES);
-    let mut producers = Producers::new(Arc::clone(&room));
+    let budget = budget(dir.path(), 4 * REPLICA_BYTES);
+    let mut producers = Producers::new(Arc::clone(&budget));
     write(&mut producers);
-    assert!(room.used_bytes() >= 2 * REPLICA_BYTES);
+    assert!(budget.used_bytes() >= 2 * REPLICA_BYTES);
     let before = producers.table.count();
     producers.spill_silent(Offset(i64::MAX));
-    assert_eq!((room.used_bytes(), producers.table.count()), (0, before));
+    assert_eq!((budget.used_bytes(), producers.table.count()), (0, before));
 }

@@ -13,7 +13,7 @@ use jangbu_base::platform;
 use jangbu_engine::Index;
 use openraft::raft::{AppendEntriesRequest, AppendError};
 
-use super::stream::{Answer, unreachable};
+use super::stream::{AppendResponse, unreachable};
 use super::{LogId, Refused, Types, Way};
 use crate::consensus::adapters::reading::Outcome;
 
@@ -37,7 +37,11 @@ pub(super) struct Unreported {
 
 impl Way {
     /// Responds to a request whose entries, below `end`, were not read.
-    pub(super) async fn probe(self, request: AppendEntriesRequest<Types>, end: u64) -> Answer {
+    pub(super) async fn probe(
+        self,
+        request: AppendEntriesRequest<Types>,
+        end: u64,
+    ) -> AppendResponse {
         let previous = request.prev_log_id;
         let empty = AppendEntriesRequest { entries: Vec::new(), ..request };
         let needed = self.cursor.lock().needed;
@@ -139,7 +143,7 @@ impl Way {
     }
 
     /// Whether the follower has this very entry.
-    async fn ask(&self, empty: &AppendEntriesRequest<Types>, id: LogId) -> Answer {
+    async fn ask(&self, empty: &AppendEntriesRequest<Types>, id: LogId) -> AppendResponse {
         let fingerprint = self.source.fingerprint(Index(id.index)).await;
         let request = AppendEntriesRequest { prev_log_id: Some(id), ..empty.clone() };
         self.append(request, fingerprint).await

@@ -1,4 +1,4 @@
-//! Sends a snapshot, and before it what was settled below it where the replica lacks that.
+//! Sends a snapshot, and before it what was compacted below it where the replica lacks that.
 //!
 //! Not here: why and how (`transfer.rs`), the other end (`staging.rs`).
 
@@ -15,7 +15,7 @@ use super::{Refused, Way, read};
 use crate::consensus::adapters::state_machine::next_offset;
 use crate::consensus::adapters::transfer::{self, ATTEMPTS, PAUSE, PIECE_TIMEOUT};
 use crate::consensus::exchange::space::PAUSE_MAX;
-use crate::consensus::exchange::staging::{Piece, StageAnswer};
+use crate::consensus::exchange::staging::{Piece, StageResponse};
 use crate::consensus::exchange::{chunks, wire};
 use crate::consensus::shared::types::{Types, Vote};
 use crate::peer::{self, Lane, Request, Response};
@@ -39,16 +39,16 @@ impl Way {
         let staged = self.source.start() < next_offset;
         let _held = if staged {
             let held = self.source.hold().await;
-            let answer = match self.bring(&vote, &snapshot, next_offset).await {
-                Ok(answer) => answer,
+            let response = match self.bring(&vote, &snapshot, next_offset).await {
+                Ok(response) => response,
                 Err(error) => {
                     drop(held);
-                    self.wait_for_room().await;
+                    self.wait_for_space().await;
                     return Err(error);
                 }
             };
-            if answer.vote > vote {
-                return Ok(SnapshotResponse::new(answer.vote));
+            if response.vote > vote {
+                return Ok(SnapshotResponse::new(response.vote));
             }
             Some(held)
         } else {
@@ -69,19 +69,19 @@ impl Way {
     }
 
     /// Delays the next attempt if the replica has refused a piece for lack of space: a transfer begins anew each time.
-    async fn wait_for_room(&self) {
+    async fn wait_for_space(&self) {
         if self.refusals.retry_at().is_some() {
             tokio::time::sleep(PAUSE_MAX).await;
         }
     }
 
-    /// Everything that was settled below `next_offset`, unless the replica says that it needs nothing.
+    /// Everything that was compacted below `next_offset`, unless the replica says that it needs nothing.
     async fn bring(
         &self,
         vote: &Vote,
         snapshot: &Snapshot,
         next_offset: Offset,
-    ) -> Result<StageAnswer, Refused> {
+    ) -> Result<StageResponse, Refused> {
         let last = snapshot.meta.last_log_id.ok_or_else(|| unreadable("no snapshot".into()))?;
         let stream = self.outbound.streams.fetch_add(1, Ordering::Relaxed);
         let (mut from, mut sent_bytes) = (Offset(0), 0);
@@ -96,11 +96,11 @@ impl Way {
             batches: Vec::new(),
         };
         loop {
-            let answer = self.bring_piece(&piece).await?;
-            if piece.complete || answer.held || answer.vote > *vote {
+            let response = self.bring_piece(&piece).await?;
+            if piece.complete || response.held || response.vote > *vote {
                 let (to, group) = (self.to.replica.0, self.to.group);
                 jangbu_log::info!(group, to, sent_bytes, "sent compacted data to a replica");
-                return Ok(answer);
+                return Ok(response);
             }
             let batches = self.source.batches(from, next_offset).await.map_err(unreadable)?;
             from = transfer::end(&batches).unwrap_or(next_offset);
@@ -109,17 +109,17 @@ impl Way {
             piece.batches = transfer::payloads(batches);
             let bytes = piece.batches.iter().map(Bytes::len).sum::<usize>();
             sent_bytes += bytes;
-            self.outbound.settled_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
+            self.outbound.compacted_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
         }
     }
 
-    /// One piece, sent again while nothing is answered.
-    async fn bring_piece(&self, piece: &Piece) -> Result<StageAnswer, Refused> {
+    /// One piece, sent again while there is no response.
+    async fn bring_piece(&self, piece: &Piece) -> Result<StageResponse, Refused> {
         let bytes = piece.batches.iter().map(Bytes::len).sum();
         let (group, replica) = (self.to.group, self.to.replica);
         let mut attempts = 0;
         loop {
-            self.outbound.throttle.room(group, replica, bytes).await;
+            self.outbound.throttle.acquire(group, replica, bytes).await;
             let mut credit = self.window.take().await;
             credit.send(bytes);
             let response = self.call_with(piece).await;

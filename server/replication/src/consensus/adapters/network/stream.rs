@@ -20,14 +20,14 @@ use crate::consensus::exchange::window::Credit;
 use crate::consensus::shared::entries::is_stand_in;
 use crate::consensus::shared::to_the_end::to_the_end;
 
-/// Appends to one replica that are not answered yet. What comes up meanwhile goes into one request.
+/// Appends to one replica that await a response. What comes up meanwhile goes into one request.
 const APPENDS_MAX: usize = 32;
 /// See [`Way::connected`].
 const CONNECT_WAIT: Duration = Duration::from_secs(1);
 /// The pause after a failure, which doubles with each further one.
 const BACKOFF: (Duration, Duration) = (Duration::from_millis(20), Duration::from_secs(1));
 
-pub(super) type Answer = Result<AppendResult<Types>, Refused>;
+pub(super) type AppendResponse = Result<AppendResult<Types>, Refused>;
 type Request = AppendEntriesRequest<Types>;
 
 /// What a leader knows of one follower's log.
@@ -53,7 +53,7 @@ impl Way {
     pub(super) async fn stream(
         self,
         input: impl Stream<Item = Request> + Send + Unpin + 'static,
-    ) -> Result<BoxStream<'static, Answer>, Refused> {
+    ) -> Result<BoxStream<'static, AppendResponse>, Refused> {
         let deferred = self.cursor.lock().deferred.take();
         if let Some(response) = deferred {
             return Ok(Box::pin(stream::iter([Ok(response)])));
@@ -81,13 +81,13 @@ impl Way {
             let rest = (!request.entries.first().is_some_and(is_stand_in)).then_some((way, input));
             Some(((request, outcome), rest))
         });
-        // After a refusal, one request finds out whether there is room.
-        let answers = requests
+        // After a refusal, one request finds out whether there is free space.
+        let responses = requests
             .take(if retry_at.is_some() { 1 } else { usize::MAX })
             .map(move |(request, outcome)| sender.clone().deliver(request, outcome))
             .buffered(APPENDS_MAX)
-            .inspect(move |answer| way.note(answer));
-        Ok(Box::pin(answers))
+            .inspect(move |result| way.note(result));
+        Ok(Box::pin(responses))
     }
 
     /// Waits for the connection, so that nothing is read for a follower that is down. It gives up now and then, because
@@ -123,7 +123,7 @@ impl Way {
         let (bytes, throttle) = (payload_bytes(&request), &self.outbound.throttle);
         if throttle.holds(self.to.group, self.to.replica) {
             drop(credit);
-            throttle.room(self.to.group, self.to.replica, bytes).await;
+            throttle.acquire(self.to.group, self.to.replica, bytes).await;
             credit = self.window.take().await;
         }
         credit.send(bytes);
@@ -133,7 +133,7 @@ impl Way {
         Some((request, Outcome::Read(credit)))
     }
 
-    async fn deliver(self, request: Request, outcome: Outcome) -> Answer {
+    async fn deliver(self, request: Request, outcome: Outcome) -> AppendResponse {
         match outcome {
             Outcome::Probe { end } => Box::pin(self.probe(request, end)).await,
             Outcome::Read(credit) if request.entries.first().is_some_and(is_stand_in) => {
@@ -147,10 +147,10 @@ impl Way {
         }
     }
 
-    async fn send_entries(self, request: Request, credit: Credit) -> Answer {
+    async fn send_entries(self, request: Request, credit: Credit) -> AppendResponse {
         let (node, bytes) = (self.to.replica.broker(), payload_bytes(&request));
-        let answer = self.append(request, None).await;
-        match &answer {
+        let response = self.append(request, None).await;
+        match &response {
             Ok(_) => credit.confirm(self.outbound.disks.sync_of(node)),
             Err(error) => {
                 if matches!(error, RPCError::Unreachable(_)) {
@@ -161,13 +161,13 @@ impl Way {
                 }
             }
         }
-        answer
+        response
     }
 
-    fn note(&self, answer: &Answer) {
+    fn note(&self, response: &AppendResponse) {
         let mut cursor = self.cursor.lock();
-        cursor.failures = if answer.is_ok() { 0 } else { cursor.failures.saturating_add(1) };
-        match answer {
+        cursor.failures = if response.is_ok() { 0 } else { cursor.failures.saturating_add(1) };
+        match response {
             Ok(Ok(matching)) => cursor.confirmed = matching.map(|id| id.index),
             // A search has placed the cursor itself.
             Ok(Err(AppendError::Conflict { log_id: id, .. }))

@@ -1,6 +1,6 @@
 //! Installs a snapshot whose entries the log holds already.
 //!
-//! Such a log keeps its unsettled batches below the snapshot, aborted ones included. The snapshot says nothing about those, so
+//! Such a log keeps its uncompacted batches below the snapshot, aborted ones included. The snapshot says nothing about those, so
 //! the replica applies its own entries and stores its own state instead.
 
 use std::io;

@@ -1,4 +1,4 @@
-//! Removes aborted batches from unsettled ones that are sent as settled.
+//! Removes aborted batches from uncompacted ones that are sent as compacted.
 //!
 //! Every transaction below a snapshot's boundary has a committed marker, so a leader's log contains it. But a new leader may
 //! need the receiver to commit anything, and then has not applied that marker. The outcome is therefore read from the log,

@@ -1,4 +1,4 @@
-//! The messages that bring what was settled below a snapshot: pieces of batches, and what a replica says to one.
+//! The messages that bring what was compacted below a snapshot: pieces of batches, and what a replica says to one.
 //!
 //! Invariant: what is staged is whole batches whose checksums fit, each behind the one before it and below the snapshot.
 //! A stored batch may have fewer records than offsets, or none.
@@ -8,7 +8,7 @@ use jangbu_engine::Offset;
 use jangbu_engine::batch::{Header, LENGTH_OVERHEAD};
 
 use super::{To, leaders_vote, log_id, to_log_id, to_vote, vote};
-use crate::consensus::exchange::staging::{Piece, StageAnswer};
+use crate::consensus::exchange::staging::{Piece, StageResponse};
 use jangbu_base::protocol::proto::peer as proto;
 
 pub(crate) fn to_stage(to: To, piece: &Piece) -> proto::Stage {
@@ -70,10 +70,10 @@ fn first(rest: &mut Bytes) -> Option<Bytes> {
     (length <= rest.len()).then(|| rest.split_to(length))
 }
 
-pub(crate) fn to_staged(answer: &StageAnswer) -> proto::Staged {
-    proto::Staged { vote: Some(to_vote(&answer.vote)), held: answer.held }
+pub(crate) fn to_staged(response: &StageResponse) -> proto::Staged {
+    proto::Staged { vote: Some(to_vote(&response.vote)), held: response.held }
 }
 
-pub(crate) fn staged(answer: proto::Staged) -> Result<StageAnswer, String> {
-    Ok(StageAnswer { vote: vote(answer.vote)?, held: answer.held })
+pub(crate) fn staged(response: proto::Staged) -> Result<StageResponse, String> {
+    Ok(StageResponse { vote: vote(response.vote)?, held: response.held })
 }

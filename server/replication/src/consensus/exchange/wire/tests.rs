@@ -93,12 +93,12 @@ proptest! {
     }
 
     #[test]
-    fn any_answer_is_read_or_refused(result: i32, term: u64, index: u64, last in 0..9_u64) {
+    fn any_response_is_read_or_refused(result: i32, term: u64, index: u64, last in 0..9_u64) {
         let matching = Some(proto::LogId { term, index });
         let vote = Some(proto::RaftVote { term, replica: index, committed: true });
-        let answer = proto::Appended { result, matching, vote };
+        let response = proto::Appended { result, matching, vote };
         let last = Some(LogId::new_term_index(3, last));
-        if let Ok(Ok(matching)) = appended(answer, None, last) {
+        if let Ok(Ok(matching)) = appended(response, None, last) {
             prop_assert!(matching <= last, "it claims to hold more than was sent");
         }
     }

@@ -74,7 +74,7 @@ fn usable_end(log: &PartitionLog, rebuilt: &Rebuilt, checkpoint: &Checkpoint) ->
     let end = limits.fold(after(state.last), Index::min);
     let is_usable = (after(state.purged)..=end).contains(&after(applied))
         && applied.is_none_or(|applied| holds(log, applied))
-        && log.settled().is_none_or(|settled| settled.upto.index < end)
+        && log.settled().is_none_or(|compacted| compacted.upto.index < end)
         && (end == after(state.last) || keeps_cleaned(log, checkpoint, end));
     is_usable.then_some(end)
 }

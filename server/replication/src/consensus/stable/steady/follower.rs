@@ -24,9 +24,9 @@ impl<L: Log> Steady<L> {
         request: &Request,
         responder: Responder,
     ) -> Option<Responder> {
-        let has_room = request.entries.is_empty() || self.host.write_gate.is_open(self.log());
+        let has_capacity = request.entries.is_empty() || self.host.write_gate.is_open(self.log());
         match self.order.try_lock() {
-            Ok(_order) if has_room => self.take(request, responder),
+            Ok(_order) if has_capacity => self.take(request, responder),
             _ => Some(responder),
         }
     }

@@ -1,7 +1,7 @@
-//! One lane to another node, as its callers see it: requests that wait for room, and those that wait for answers.
+//! One lane to another node, as its callers see it: requests that wait for capacity, and those that wait for responses.
 //!
 //! Invariants:
-//! - Requests leave in the order in which [`Link::call`] was first polled.
+//! - Requests leave in the order in which [`Channel::call`] was first polled.
 //! - A connection that ends takes all requests with it, so that each of them fails at once.
 //! - Requests in flight are bounded by [`Bounds`]; what nobody waits for any more is not sent.
 //!
@@ -15,7 +15,7 @@ use jangbu_panics::sync::Mutex;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
 
-use super::frame::{self, Answer, Frame};
+use super::frame::{self, CallResult, Frame};
 use super::writer::Source;
 use super::{Error, Request, Response};
 
@@ -25,17 +25,17 @@ const BYTES_PER_SECOND_MIN: usize = 2 << 20;
 /// How much of one lane may be under way.
 #[derive(Debug, Clone, Copy)]
 pub struct Bounds {
-    /// Requests sent and not yet answered.
+    /// Requests sent and awaiting a response.
     pub(crate) requests: usize,
     /// Their bytes. A request that is larger is sent alone.
     pub(crate) bytes: usize,
-    /// Requests that wait for room among those.
+    /// Requests that wait for capacity among those.
     pub(crate) waiting: usize,
 }
 
 /// One lane to another node.
 #[derive(Debug)]
-pub(super) struct Link {
+pub(super) struct Channel {
     node: i32,
     bounds: Bounds,
     inner: Mutex<Inner>,
@@ -75,24 +75,24 @@ enum State {
 struct Waiting {
     sequence: u64,
     frame: Frame,
-    answer: oneshot::Sender<Result<Response, Error>>,
+    responder: oneshot::Sender<Result<Response, Error>>,
 }
 
 #[derive(Debug)]
 struct Flight {
     bytes: usize,
-    answer: oneshot::Sender<Result<Response, Error>>,
+    responder: oneshot::Sender<Result<Response, Error>>,
 }
 
-/// Takes a request out of those that wait when nobody waits for its answer any more.
+/// Takes a request out of those that wait when nobody waits for its response any more.
 struct Forget<'a> {
-    link: &'a Link,
+    channel: &'a Channel,
     sequence: u64,
 }
 
 impl Drop for Forget<'_> {
     fn drop(&mut self) {
-        let mut inner = self.link.inner.lock();
+        let mut inner = self.channel.inner.lock();
         let found = inner.waiting.binary_search_by_key(&self.sequence, |waiting| waiting.sequence);
         if let Ok(index) = found {
             inner.waiting.remove(index);
@@ -100,7 +100,7 @@ impl Drop for Forget<'_> {
     }
 }
 
-impl Link {
+impl Channel {
     pub(super) fn new(node: i32, bounds: Bounds) -> Self {
         let inner = Inner {
             state: State::Connecting,
@@ -124,7 +124,7 @@ impl Link {
         }
     }
 
-    /// Sends a request and waits for its answer: `timeout`, plus the time to transfer it and those in flight. The
+    /// Sends a request and waits for its response: `timeout`, plus the time to transfer it and those in flight. The
     /// timeout starts over while a slow transfer moves.
     ///
     /// # Errors
@@ -140,13 +140,13 @@ impl Link {
             .map_err(|reason| Error::Refused { node: self.node, reason })?;
         let bytes = frame.bytes() + self.inner.lock().bytes;
         let transfer = Duration::from_secs((bytes / BYTES_PER_SECOND_MIN) as u64);
-        let (mut answer, mut limit) =
+        let (mut receiver, mut limit) =
             (self.queue(sequence, frame)?, timeout.saturating_add(transfer));
-        let _forget = Forget { link: self, sequence };
+        let _forget = Forget { channel: self, sequence };
         loop {
-            if let Ok(answer) = tokio::time::timeout(limit, &mut answer).await {
+            if let Ok(result) = tokio::time::timeout(limit, &mut receiver).await {
                 let abandoned = || self.unreachable("the connection was abandoned".to_owned());
-                return answer.unwrap_or_else(|_| Err(abandoned()));
+                return result.unwrap_or_else(|_| Err(abandoned()));
             }
             let left = self.inner.lock().moved.and_then(|at| timeout.checked_sub(at.elapsed()));
             limit =
@@ -191,17 +191,17 @@ impl Link {
         sequence: u64,
         frame: Frame,
     ) -> Result<oneshot::Receiver<Result<Response, Error>>, Error> {
-        let (answer, answered) = oneshot::channel();
+        let (responder, receiver) = oneshot::channel();
         let mut inner = self.inner.lock();
         if let State::Closed(reason) = &inner.state {
             return Err(self.unreachable(reason.clone()));
         }
         // Of requests that are begun on several threads at once, an earlier one may come later.
         let index = inner.waiting.partition_point(|waiting| waiting.sequence < sequence);
-        inner.waiting.insert(index, Waiting { sequence, frame, answer });
+        inner.waiting.insert(index, Waiting { sequence, frame, responder });
         drop(inner);
         self.changed.notify_one();
-        Ok(answered)
+        Ok(receiver)
     }
 
     /// A connection is being made: requests wait for it.
@@ -254,14 +254,14 @@ impl Link {
         let flights = std::mem::take(&mut inner.flights);
         let waiting = std::mem::take(&mut inner.waiting);
         drop(inner);
-        let flights = flights.into_values().map(|flight| flight.answer);
-        for answer in flights.chain(waiting.into_iter().map(|waiting| waiting.answer)) {
-            let _ = answer.send(Err(self.unreachable(reason.to_owned())));
+        let flights = flights.into_values().map(|flight| flight.responder);
+        for responder in flights.chain(waiting.into_iter().map(|waiting| waiting.responder)) {
+            let _ = responder.send(Err(self.unreachable(reason.to_owned())));
         }
     }
 
-    /// Hands an answer to whoever waits for it; `false` when no such request is under way.
-    pub(super) fn answered(&self, sequence: u64, answer: Answer) -> bool {
+    /// Hands a response to whoever waits for it; `false` when no such request is under way.
+    pub(super) fn complete(&self, sequence: u64, result: CallResult) -> bool {
         let mut inner = self.inner.lock();
         let Some(flight) = inner.flights.remove(&sequence) else { return false };
         inner.bytes -= flight.bytes;
@@ -272,11 +272,11 @@ impl Link {
             self.changed.notify_one();
         }
         let refused = |reason| Error::Refused { node: self.node, reason };
-        let _ = flight.answer.send(answer.map_err(refused));
+        let _ = flight.responder.send(result.map_err(refused));
         true
     }
 
-    /// Requests that wait for room, and those under way.
+    /// Requests that wait for capacity, and those under way.
     #[cfg(test)]
     pub(super) fn counts(&self) -> (usize, usize) {
         let inner = self.inner.lock();
@@ -284,26 +284,26 @@ impl Link {
     }
 }
 
-impl Source for Link {
+impl Source for Channel {
     fn take(&self, chunks: &mut VecDeque<Bytes>) {
         let mut inner = self.inner.lock();
         let inner = &mut *inner;
         while let Some(first) = inner.waiting.front() {
             let bytes = first.frame.bytes();
-            let room = inner.flights.is_empty()
+            let has_capacity = inner.flights.is_empty()
                 || (inner.flights.len() < self.bounds.requests
                     && inner.bytes + bytes <= self.bounds.bytes);
-            if !room {
+            if !has_capacity {
                 return;
             }
-            let Some(Waiting { sequence, frame, answer }) = inner.waiting.pop_front() else {
+            let Some(Waiting { sequence, frame, responder }) = inner.waiting.pop_front() else {
                 return;
             };
-            if answer.is_closed() {
+            if responder.is_closed() {
                 continue;
             }
             inner.bytes += bytes;
-            inner.flights.insert(sequence, Flight { bytes, answer });
+            inner.flights.insert(sequence, Flight { bytes, responder });
             chunks.extend(frame.into_chunks());
         }
     }
@@ -324,11 +324,11 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_large_request_gets_time_for_its_transfer() {
-        let link = Link::new(2, Bounds { requests: 1, bytes: 1, waiting: 1 });
+        let channel = Channel::new(2, Bounds { requests: 1, bytes: 1, waiting: 1 });
         let payload_bytes = 20 << 20;
         let request = Request::Stage(Stage { payload_bytes, ..Stage::default() });
         let payloads = vec![Bytes::from(vec![0; payload_bytes as usize])];
-        let mut call = Box::pin(link.call(request, payloads, Duration::from_secs(5)));
+        let mut call = Box::pin(channel.call(request, payloads, Duration::from_secs(5)));
         assert_eq!((&mut call).now_or_never(), None);
         tokio::time::advance(Duration::from_secs(14)).await;
         assert_eq!((&mut call).now_or_never(), None);

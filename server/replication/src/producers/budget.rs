@@ -15,20 +15,20 @@ pub(super) const REPLICA_BYTES: usize = 256 << 10;
 
 /// What the replicas of a node share for their producers. The default has no limit and no file.
 #[derive(Debug)]
-pub struct Room {
+pub struct MemoryBudget {
     bytes_max: usize,
     used_bytes: AtomicUsize,
     scratch: Option<Arc<Scratch>>,
 }
 
-impl Room {
-    /// Room for `bytes_max` of memory, beside what each replica has of its own. The rest goes to a file in `dir`.
+impl MemoryBudget {
+    /// A budget of `bytes_max` of memory, beside what each replica has of its own. The rest goes to a file in `dir`.
     pub fn new(bytes_max: usize, dir: PathBuf, disk: Arc<Disk>) -> Self {
         let scratch = Some(Arc::new(Scratch::new(dir, disk)));
         Self { bytes_max, used_bytes: AtomicUsize::new(0), scratch }
     }
 
-    /// The limit on [`Room::used_bytes`].
+    /// The limit on [`MemoryBudget::used_bytes`].
     pub fn bytes_max(&self) -> usize {
         self.bytes_max
     }
@@ -51,22 +51,22 @@ impl Room {
     }
 }
 
-impl Default for Room {
+impl Default for MemoryBudget {
     fn default() -> Self {
         Self { bytes_max: usize::MAX, used_bytes: AtomicUsize::new(0), scratch: None }
     }
 }
 
-/// One replica's use of a [`Room`], until it is dropped.
+/// One replica's use of a [`MemoryBudget`], until it is dropped.
 #[derive(Debug, Default)]
 pub(super) struct Share {
-    pub(super) room: Arc<Room>,
+    pub(super) budget: Arc<MemoryBudget>,
     charged_bytes: usize,
 }
 
 impl Share {
-    pub(super) fn new(room: Arc<Room>) -> Self {
-        Self { room, charged_bytes: 0 }
+    pub(super) fn new(budget: Arc<MemoryBudget>) -> Self {
+        Self { budget, charged_bytes: 0 }
     }
 
     pub(super) fn set(&mut self, memory_bytes: usize) {
@@ -74,27 +74,27 @@ impl Share {
         if bytes != self.charged_bytes {
             // The sum wraps, so this also subtracts.
             let change = bytes.wrapping_sub(self.charged_bytes);
-            self.room.used_bytes.fetch_add(change, Ordering::Relaxed);
+            self.budget.used_bytes.fetch_add(change, Ordering::Relaxed);
             self.charged_bytes = bytes;
         }
     }
 
-    /// Whether a map of `bytes` may become twice as large. Maps leave an eighth of the room to the indexes of pages, which grow
+    /// Whether a map of `bytes` may become twice as large. Maps leave an eighth of the budget to the indexes of pages, which grow
     /// without asking.
     pub(super) fn may_double(&self, bytes: usize) -> bool {
-        let bytes_max = self.room.bytes_max - self.room.bytes_max / 8;
-        2 * bytes <= REPLICA_BYTES || self.room.used_bytes() + bytes <= bytes_max
+        let bytes_max = self.budget.bytes_max - self.budget.bytes_max / 8;
+        2 * bytes <= REPLICA_BYTES || self.budget.used_bytes() + bytes <= bytes_max
     }
 
     /// Whether the replica should give back what it does not need, so that busier ones can grow.
     pub(super) fn is_crowded(&self) -> bool {
-        self.charged_bytes > 0 && self.room.used_bytes() >= self.room.bytes_max / 2
+        self.charged_bytes > 0 && self.budget.used_bytes() >= self.budget.bytes_max / 2
     }
 }
 
 impl Clone for Share {
     fn clone(&self) -> Self {
-        let mut share = Self::new(Arc::clone(&self.room));
+        let mut share = Self::new(Arc::clone(&self.budget));
         share.set(REPLICA_BYTES + self.charged_bytes);
         share
     }

@@ -5,22 +5,22 @@ use std::time::Instant;
 
 use jangbu_panics::sync::Mutex;
 
-/// A node that reports nothing has unlimited room.
+/// A node that reports nothing has unlimited free space.
 #[derive(Debug, Clone, Copy)]
-pub struct Room {
+pub struct FreeSpace {
     /// What it reported, less what this node has accepted for it since.
     pub bytes: u64,
     /// Since when it reports a full disk.
     pub full_since: Option<Instant>,
 }
 
-impl Default for Room {
+impl Default for FreeSpace {
     fn default() -> Self {
         Self { bytes: u64::MAX, full_since: None }
     }
 }
 
-/// The [`Room`] of one peer. Its bytes are read and deducted without a lock, because each produced batch does both.
+/// The [`FreeSpace`] of one peer. Its bytes are read and deducted without a lock, because each produced batch does both.
 #[derive(Debug)]
 pub(super) struct Account {
     bytes: AtomicU64,
@@ -29,7 +29,7 @@ pub(super) struct Account {
 
 impl Default for Account {
     fn default() -> Self {
-        let Room { bytes, full_since } = Room::default();
+        let FreeSpace { bytes, full_since } = FreeSpace::default();
         Self { bytes: AtomicU64::new(bytes), full_since: Mutex::new(full_since) }
     }
 }
@@ -51,8 +51,8 @@ impl Account {
         let _ = self.bytes.try_update(Ordering::Relaxed, Ordering::Relaxed, less);
     }
 
-    pub(super) fn room(&self) -> Room {
+    pub(super) fn get(&self) -> FreeSpace {
         let since = self.full_since.lock();
-        Room { bytes: self.bytes(), full_since: *since }
+        FreeSpace { bytes: self.bytes(), full_since: *since }
     }
 }
