@@ -169,12 +169,12 @@ pub trait Visitor {
 
 /// The bounds on a tree that is being built.
 #[derive(Debug)]
-pub(crate) struct Room {
+pub(crate) struct TreeBudget {
     levels: usize,
     nodes: usize,
 }
 
-impl Room {
+impl TreeBudget {
     /// Builds the deepest tree that fits.
     pub(crate) fn fit(build: impl Fn(Self) -> Result<Tree, TooLarge>) -> Result<Tree, String> {
         let mut depths = (0..=DEPTH_MAX.ilog2()).map(|halvings| DEPTH_MAX >> halvings);

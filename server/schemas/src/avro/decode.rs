@@ -116,7 +116,7 @@ impl Decoder<'_, '_> {
         while let Some(block) = self.cursor.block()? {
             for _ in 0..block.count {
                 let key = self.cursor.string()?;
-                // A map starts with room for three entries, and grows by doubling.
+                // A map starts with space for three entries, and grows by doubling.
                 self.spend(if object.is_empty() { 3 } else { 2 } * MEMBER_BYTES, key)?;
                 object.insert(key.to_owned(), self.value(id).map_err(|fault| fault.in_entry(key))?);
             }

@@ -15,7 +15,7 @@ use super::{Avro, decode, validate};
 use crate::format::Violation;
 use crate::memory::Meter;
 use crate::typed::{
-    Additional, Member, Node, Room, Scalar, Shape, TooLarge, Tree, Visitor, put_text,
+    Additional, Member, Node, Scalar, Shape, TooLarge, Tree, TreeBudget, Visitor, put_text,
 };
 
 /// The digits that fit in 128 bits.
@@ -29,10 +29,10 @@ impl From<TooLarge> for Fault {
 
 impl Avro {
     pub(crate) fn tree(&self) -> Result<Tree, String> {
-        Room::fit(|room| {
+        TreeBudget::fit(|budget| {
             let graph = &self.graph;
             let mut mapper =
-                Mapper { graph, room, open: Vec::new(), has_additional: false, has_text: false };
+                Mapper { graph, budget, open: Vec::new(), has_additional: false, has_text: false };
             let root = mapper.node(graph.root, 0)?;
             Ok(Tree { root, has_additional: mapper.has_additional, has_text: mapper.has_text })
         })
@@ -61,7 +61,7 @@ impl Avro {
 
 struct Mapper<'a> {
     graph: &'a Graph,
-    room: Room,
+    budget: TreeBudget,
     /// The records around the current type.
     open: Vec<Id>,
     has_additional: bool,
@@ -70,7 +70,7 @@ struct Mapper<'a> {
 
 impl Mapper<'_> {
     fn node(&mut self, id: Id, depth: usize) -> Result<Node, TooLarge> {
-        let can_nest = self.room.take(depth)?;
+        let can_nest = self.budget.take(depth)?;
         let shape = self.shape(id, depth, can_nest)?;
         self.has_text |= shape.is_none();
         Ok(Node::new(shape.unwrap_or(Shape::Scalar(Scalar::Json)), id))
@@ -94,7 +94,7 @@ impl Mapper<'_> {
             _ if !can_nest || self.open.contains(&id) => return Ok(None),
             Kind::Array(items) => Shape::List(Box::new(self.node(*items, depth + 1)?)),
             Kind::Map(values) => {
-                self.room.take(depth)?;
+                self.budget.take(depth)?;
                 let keys = Node::new(Shape::Scalar(Scalar::String), id);
                 Shape::Map(Box::new(keys), Box::new(self.node(*values, depth + 1)?))
             }

@@ -8,7 +8,7 @@ use crate::memory::{ITEM_BYTES, MEMBER_BYTES, OBJECT_BYTES};
 
 /// A text up to this size is not worth a second pass.
 const SMALL_BYTES: usize = 12 << 10;
-/// The most that a byte of such a text takes: `[]` around a value has room for four.
+/// The most that a byte of such a text takes: `[]` around a value has space for four.
 const EXPANSION_MAX: usize = 2 * ITEM_BYTES;
 
 /// The bytes outside strings, and the opening quote of each string.

@@ -16,7 +16,7 @@ use super::graph::{Graph, Id};
 use super::types::Types;
 use super::{Json, at_root, number, row};
 use crate::format::Violation;
-use crate::typed::{Additional, Member, Node, Room, Scalar, Shape, TooLarge, Tree, Visitor};
+use crate::typed::{Additional, Member, Node, Scalar, Shape, TooLarge, Tree, TreeBudget, Visitor};
 
 /// The subschemas and properties that building one tree may visit.
 const STEPS_MAX: usize = 2_000_000;
@@ -27,9 +27,9 @@ const EXACT_CHARS_MAX: usize = 15;
 
 impl Json {
     pub(crate) fn tree(&self) -> Result<Tree, String> {
-        Room::fit(|room| {
+        TreeBudget::fit(|budget| {
             let graph = &self.graph;
-            let mut mapper = Mapper { graph, room, open: Vec::new(), steps_left: STEPS_MAX };
+            let mut mapper = Mapper { graph, budget, open: Vec::new(), steps_left: STEPS_MAX };
             let root = mapper.node(&Applied { all: vec![graph.root], any: Vec::new() }, 0)?;
             let has_additional = !matches!(root.shape, Shape::Scalar(Scalar::Json));
             Ok(Tree { root, has_additional, has_text: false })
@@ -67,7 +67,7 @@ type Declaring = [(Id, bool)];
 
 struct Mapper<'a> {
     graph: &'a Graph,
-    room: Room,
+    budget: TreeBudget,
     /// For each object and array around the current value, the schemas that declare its parts.
     open: Vec<Vec<Id>>,
     steps_left: usize,
@@ -81,7 +81,7 @@ impl Mapper<'_> {
 
     fn node(&mut self, applied: &Applied, depth: usize) -> Result<Node, TooLarge> {
         let graph = self.graph;
-        let can_nest = self.room.take(depth)?;
+        let can_nest = self.budget.take(depth)?;
         let mut types = graph.common_types(&applied.all);
         if types == Types::ALL && !applied.any.is_empty() {
             types = applied.any.iter().map(|id| graph[*id].types()).collect();
@@ -105,7 +105,7 @@ impl Mapper<'_> {
             [_, _, ..] if can_nest => {
                 let mut members = Vec::new();
                 for &kind in &kinds {
-                    let can_nest = self.room.take(depth + 1)?;
+                    let can_nest = self.budget.take(depth + 1)?;
                     let shape = self.shape(kind, &declaring, depth + 1, can_nest)?;
                     members.push(Member::new(branch_name(kind), Node::new(shape, 0)));
                 }
@@ -188,7 +188,7 @@ impl Mapper<'_> {
             if declaring.iter().any(|(id, _)| !graph[*id].patterns.is_empty()) {
                 return Ok(None);
             }
-            self.room.take(depth)?;
+            self.budget.take(depth)?;
             let keys = Box::new(Node::new(Shape::Scalar(Scalar::String), 0));
             let values = self.parts(declaring, depth, |id| graph[id].additional)?;
             return Ok(values.map(|values| Shape::Map(keys, values)));

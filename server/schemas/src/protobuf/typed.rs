@@ -19,7 +19,7 @@ use crate::format::Violation;
 use crate::limits::PAYLOAD_DEPTH_MAX;
 use crate::memory::Meter;
 use crate::typed::{
-    Additional, Member, Node, Room, Scalar, Shape, TooLarge, Tree, Visitor, put_text,
+    Additional, Member, Node, Scalar, Shape, TooLarge, Tree, TreeBudget, Visitor, put_text,
 };
 
 type Read = Result<(), Box<Violation>>;
@@ -63,8 +63,8 @@ impl Protobuf {
             level = &table.messages[position].nested;
         }
         let descriptor = self.reflect(&table.messages[position]).map_err(|error| error.reason)?;
-        Room::fit(|room| {
-            let mut mapper = Mapper { table, room, open: Vec::new() };
+        TreeBudget::fit(|budget| {
+            let mut mapper = Mapper { table, budget, open: Vec::new() };
             let root = mapper.single(Kind::Message(descriptor.clone()), position, 0)?;
             Ok(Tree { root, has_additional: true, has_text: true })
         })
@@ -87,7 +87,7 @@ impl Protobuf {
 
 struct Mapper<'a> {
     table: &'a Table,
-    room: Room,
+    budget: TreeBudget,
     /// The messages around the current field.
     open: Vec<usize>,
 }
@@ -95,7 +95,7 @@ struct Mapper<'a> {
 impl Mapper<'_> {
     /// The type of one value. `origin` is the position of a message in the table.
     fn single(&mut self, kind: Kind, origin: usize, depth: usize) -> Result<Node, TooLarge> {
-        let can_nest = self.room.take(depth)?;
+        let can_nest = self.budget.take(depth)?;
         let shape = match &kind {
             Kind::Message(message) => match WellKnown::of(message) {
                 Some(WellKnown::Timestamp) => Shape::Scalar(Scalar::TimestampTz),
@@ -144,7 +144,7 @@ impl Mapper<'_> {
         if field.label != Label::Repeated {
             return self.single(kind, field.message, depth);
         }
-        self.room.take(depth)?;
+        self.budget.take(depth)?;
         if let Some(entry) = kind.as_message().filter(|message| message.is_map_entry())
             && let Ok([key, value]) =
                 <[Member; 2]>::try_from(self.members(entry, field.message, depth)?)

@@ -73,7 +73,7 @@ pub(super) fn with<T>(
     Ok(result)
 }
 
-/// Makes room for a schema and compiles it.
+/// Frees memory for a schema and compiles it.
 fn admit(sources: &Arc<Sources>) -> Result<Entry, String> {
     let bytes = sources.compiled_bytes + GROWTH_BYTES_MAX;
     CACHE.with_borrow_mut(|cache| {

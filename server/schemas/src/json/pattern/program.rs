@@ -98,7 +98,7 @@ impl Compiler {
         self.program.instructions.push(instruction);
     }
 
-    /// Leaves room for an instruction whose target is not known yet.
+    /// Leaves space for an instruction whose target is not known yet.
     fn reserve(&mut self) -> usize {
         self.push(Instruction::Match);
         self.next() - 1
