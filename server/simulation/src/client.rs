@@ -83,14 +83,14 @@ pub(crate) struct Client {
     connections: BTreeMap<SocketAddr, Connection>,
     backoff: Duration,
     /// The number of calls that got no response.
-    pub unanswered: u64,
+    pub transport_errors: u64,
     pub trail: Trail,
 }
 
 impl Client {
     pub(crate) fn new(bootstrap: Vec<SocketAddr>, trail: Trail) -> Self {
         let (routes, connections) = (BTreeMap::new(), BTreeMap::new());
-        Self { bootstrap, routes, connections, backoff: BACKOFF_MIN, unanswered: 0, trail }
+        Self { bootstrap, routes, connections, backoff: BACKOFF_MIN, transport_errors: 0, trail }
     }
 
     pub(crate) async fn call<R: Api>(
@@ -195,7 +195,7 @@ impl Client {
         };
         let outcome = exchange.await;
         if let Err(error) = &outcome {
-            self.unanswered += u64::from(matches!(error, Error::Transport(_)));
+            self.transport_errors += u64::from(matches!(error, Error::Transport(_)));
             self.trail.error(format!("{} to {}: {error}", frames[0].name, address.ip()));
         }
         outcome

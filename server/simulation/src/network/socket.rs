@@ -82,12 +82,12 @@ impl Socket for Stream {
             if end.is_shut_down || matches!(end.state, State::Reset | State::Closed) {
                 return Err(ErrorKind::BrokenPipe.into());
             }
-            let (room, mut bytes) = (WINDOW_BYTES - end.unread_bytes, Vec::new());
-            if room == 0 {
+            let (free_bytes, mut bytes) = (WINDOW_BYTES - end.unread_bytes, Vec::new());
+            if free_bytes == 0 {
                 return Err(ErrorKind::WouldBlock.into());
             }
             for slice in slices {
-                bytes.extend_from_slice(&slice[..slice.len().min(room - bytes.len())]);
+                bytes.extend_from_slice(&slice[..slice.len().min(free_bytes - bytes.len())]);
             }
             let count = bytes.len();
             end.unread_bytes += count;

@@ -20,8 +20,8 @@ pub(super) async fn check(run: &Run) -> Checked {
     }
     let is_concentrated = |voters: &BTreeSet<i32>| {
         let minority = voters.len().saturating_sub(1) / 2;
-        let room: usize = racks.values().map(|rack| rack.len().min(minority)).sum();
-        room >= voters.len() && racks.values().any(|rack| holds_majority(rack, voters))
+        let capacity: usize = racks.values().map(|rack| rack.len().min(minority)).sum();
+        capacity >= voters.len() && racks.values().any(|rack| holds_majority(rack, voters))
     };
     let start = Instant::now();
     loop {

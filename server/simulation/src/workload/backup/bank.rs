@@ -138,8 +138,8 @@ async fn publish(
         let offset = base_offset(&response);
         run.log(&events).stored(offset, value)?;
         actor.client.retry(&group.coordinator(), &group.commit_request(offset + 1)).await;
-        // An unanswered commit may still move the offset back.
-        if actor.client.unanswered == 0 {
+        // A commit without a response may still move the offset back.
+        if actor.client.transport_errors == 0 {
             history.events_offset.set(offset + 1);
         }
         run.pause(0..2500).await;

@@ -31,8 +31,8 @@ pub(in crate::workload) struct Session {
     producer: Producer,
     /// The next sequence number by partition, in this producer epoch.
     sequences: BTreeMap<Partition, i32>,
-    /// The client's unanswered calls when the transaction began.
-    unanswered: u64,
+    /// The client's calls without a response when the transaction began.
+    transport_errors: u64,
 }
 
 impl Session {
@@ -43,7 +43,7 @@ impl Session {
             is_v2,
             producer: Producer::NONE,
             sequences: BTreeMap::new(),
-            unanswered: 0,
+            transport_errors: 0,
         }
     }
 
@@ -51,14 +51,15 @@ impl Session {
     pub(crate) fn begin(&mut self) -> u32 {
         let writer = self.actor.run.unique_id();
         self.actor.run.transactions.borrow_mut().begin(writer);
-        self.unanswered = self.actor.client.unanswered;
+        self.transport_errors = self.actor.client.transport_errors;
         writer
     }
 
     /// Gets ready for the next transaction.
     pub(crate) async fn settle(&mut self, has_ended: bool) {
         // Version 1 would take a delayed request for part of the next transaction, unless the epoch changes.
-        if !has_ended || (!self.is_v2 && self.actor.client.unanswered > self.unanswered) {
+        if !has_ended || (!self.is_v2 && self.actor.client.transport_errors > self.transport_errors)
+        {
             self.restart().await;
         }
     }
