@@ -1,7 +1,7 @@
 //! One node: opens the engine, takes part in its cluster, listens, and ends in order.
 //!
 //! Start: ports and engine (`node/opened.rs`) → cluster (`cluster.rs`) → metadata group → partitions → clients. Stop:
-//! listeners → connections (answering what they have taken in) → partitions (checkpoints) → metadata → engine.
+//! listeners → connections (responding to what they have taken in) → partitions (checkpoints) → metadata → engine.
 
 mod access;
 mod cluster;
@@ -48,10 +48,10 @@ use jangbu_base::config::security::Protocol;
 use jangbu_base::platform;
 use jangbu_base::platform::net::TcpListener;
 use jangbu_base::resources::admission::Admission;
-use jangbu_base::resources::answers::AnswerRoom;
 use jangbu_base::resources::disk::Disk;
 use jangbu_base::resources::metrics::Metrics;
 use jangbu_base::resources::pool::Pool;
+use jangbu_base::resources::responses::ResponseMemory;
 use jangbu_base::security::Listener;
 use jangbu_boxed::boxed;
 use jangbu_broker::fetch_sessions::{FetchSessions, Limits};
@@ -84,11 +84,11 @@ const VALIDATOR_IDLE: Duration = Duration::from_secs(600);
 const LEADERS_TIMEOUT: Duration = Duration::from_secs(30);
 /// The pause before waiting again. The wait for a replica that has stopped ends at once.
 const LEADERS_RETRY: Duration = Duration::from_millis(20);
-/// How long connections may take to be answered at the end.
+/// How long connections may take to send their responses at the end.
 pub const DRAIN_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long leaderships may take to be handed over before that.
 pub const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(2);
-/// When the metadata group does not answer, what waits for it is tried again after this.
+/// When the metadata group does not respond, what waits for it is tried again after this.
 const LEVEL_RETRY: Duration = Duration::from_secs(1);
 /// How often deferred replicas check whether they may start.
 const BACKLOG_POLL: Duration = Duration::from_millis(5);
@@ -203,7 +203,7 @@ impl Node {
         let broker = Arc::new(Broker {
             node: controller.broker(),
             admission: Admission::new(opened.sizes.requests),
-            answers: AnswerRoom::new(opened.sizes.answers),
+            response_memory: ResponseMemory::new(opened.sizes.responses),
             spill: Default::default(),
             lost_nodes: Default::default(),
             metrics,
@@ -412,7 +412,7 @@ impl Node {
         self.restart.is_cancelled() || self.needs_salvage()
     }
 
-    /// Hands over what it leads, stops taking requests, answers what was taken in, stores checkpoints and closes the
+    /// Hands over what it leads, stops taking requests, responds to what was taken in, stores checkpoints and closes the
     /// engine.
     #[boxed]
     pub async fn shutdown(self) {

@@ -1,7 +1,7 @@
 //! A whole node in this process, driven over its sockets with hand-made requests.
 //!
 //! Real clients say whether jangbu is a Kafka broker (`clients/`); these say what such clients cannot:
-//! what exactly is answered, in which order, and what is still there after a restart.
+//! what exactly the responses say, in which order, and what is still there after a restart.
 
 #![allow(clippy::unwrap_used, reason = "a test may fail where it stands")]
 

@@ -1,4 +1,4 @@
-//! This node among the others of its cluster: how it becomes part of one, and what it answers them.
+//! This node among the others of its cluster: how it becomes part of one, and how it responds to them.
 //!
 //! Invariants:
 //! - A node says that it belongs to a cluster only once that is stored durably.
@@ -223,13 +223,13 @@ impl Cluster {
         self.peers.set_addresses(standing.nodes.clone());
     }
 
-    /// The metadata group runs here: commands of other nodes can be answered.
+    /// The metadata group runs here: commands of other nodes can be served.
     pub(crate) fn set_controller(&self, controller: Arc<Controller>) {
         // A node starts once.
         let _ = self.controller.set(controller);
     }
 
-    /// Partitions run here: what concerns them can be answered.
+    /// Partitions run here: what concerns them can be served.
     pub(crate) fn set_broker(&self, broker: &Arc<Broker>) {
         // A node starts once.
         let _ = self.broker.set(Arc::downgrade(broker));
@@ -255,18 +255,18 @@ impl Cluster {
         self.supervisor.get().is_some_and(|supervisor| supervisor.admits_pre_vote(group, candidate))
     }
 
-    async fn answer_prefer(&self, prefer: Prefer) -> Result<Preferred, String> {
+    async fn handle_prefer(&self, prefer: Prefer) -> Result<Preferred, String> {
         let broker = self.broker()?;
         let result = leadership::prefer(&broker, PartitionId(prefer.group)).await;
         Ok(Preferred { result: result.into() })
     }
 
-    fn answer_quorum(&self) -> Result<Response, String> {
+    fn handle_quorum(&self) -> Result<Response, String> {
         let controller = self.controller.get().ok_or("the node is starting")?;
         Ok(Response::Quorum(controller.quorum_here()))
     }
 
-    async fn answer_get(&self, get: Get) -> Result<Got, String> {
+    async fn handle_get(&self, get: Get) -> Result<Got, String> {
         let broker = self.broker()?;
         let _turn = self.lookup_turns.acquire().await;
         lookup::serve(&broker, get).await
@@ -287,13 +287,13 @@ impl Cluster {
         self.nodes.lock().clone()
     }
 
-    /// The other nodes that do not answer, for people.
+    /// The other nodes that do not respond, for people.
     pub(crate) fn missing(&self) -> String {
         let own = self.peers.identity().node;
         let states = self.peers.states().borrow().clone();
         let nodes = self.nodes.lock();
-        let answers = |id: &i32| states.get(id).is_some_and(|state| state.alive);
-        let missing: Vec<_> = nodes.iter().filter(|(id, _)| **id != own && !answers(id)).collect();
+        let is_alive = |id: &i32| states.get(id).is_some_and(|state| state.alive);
+        let missing: Vec<_> = nodes.iter().filter(|(id, _)| **id != own && !is_alive(id)).collect();
         names(&missing)
     }
 
@@ -347,7 +347,7 @@ impl Cluster {
         }
         if envelope.to == self.peers.identity().node {
             let Envelope { from, request, payloads, .. } = envelope;
-            return Answers(Arc::clone(self)).serve(Incoming {
+            return PeerService(Arc::clone(self)).serve(Incoming {
                 from,
                 request,
                 payloads,
@@ -377,12 +377,12 @@ impl Cluster {
         incoming.reply.send(Ok(Response::Relayed(Default::default())));
     }
 
-    /// Answers a request by a task of its own.
-    fn spawn<F>(self: &Arc<Self>, incoming: Incoming, answer: impl FnOnce(Arc<Self>) -> F)
+    /// Responds to a request by a task of its own.
+    fn spawn<F>(self: &Arc<Self>, incoming: Incoming, respond: impl FnOnce(Arc<Self>) -> F)
     where
         F: Future<Output = Result<Response, String>> + Send + 'static,
     {
-        self.spawn_within(&self.requests, incoming, answer);
+        self.spawn_within(&self.requests, incoming, respond);
     }
 
     /// The same, as many at a time as there are permits.
@@ -390,7 +390,7 @@ impl Cluster {
         self: &Arc<Self>,
         permits: &Arc<Semaphore>,
         incoming: Incoming,
-        answer: impl FnOnce(Arc<Self>) -> F,
+        respond: impl FnOnce(Arc<Self>) -> F,
     ) where
         F: Future<Output = Result<Response, String>> + Send + 'static,
     {
@@ -398,19 +398,19 @@ impl Cluster {
             incoming.reply.send(Err("too many requests in progress".to_owned()));
             return;
         };
-        let answer = answer(Arc::clone(self));
+        let responding = respond(Arc::clone(self));
         tokio::spawn(contained(async move {
-            incoming.reply.send(answer.await);
+            incoming.reply.send(responding.await);
             drop(permit);
         }));
     }
 }
 
-/// Answers other nodes.
+/// Responds to other nodes.
 #[derive(Debug)]
-pub(crate) struct Answers(pub(crate) Arc<Cluster>);
+pub(crate) struct PeerService(pub(crate) Arc<Cluster>);
 
-impl Service for Answers {
+impl Service for PeerService {
     fn serve(&self, mut incoming: Incoming) {
         let (cluster, from) = (&self.0, incoming.from);
         match std::mem::replace(&mut incoming.request, Request::Ping(Default::default())) {
@@ -419,17 +419,17 @@ impl Service for Answers {
                 controller.serve_forward(forward).await.map(Response::Forwarded)
             }),
             Request::Join(join) => cluster.spawn(incoming, async move |cluster| {
-                cluster.answer_join(from, join).await.map(Response::Joined)
+                cluster.handle_join(from, join).await.map(Response::Joined)
             }),
             Request::Form(form) => cluster.spawn(incoming, async move |cluster| {
-                cluster.answer_form(from, form).await.map(Response::Formed)
+                cluster.handle_form(from, form).await.map(Response::Formed)
             }),
             Request::Prefer(prefer) => cluster.spawn(incoming, async move |cluster| {
-                cluster.answer_prefer(prefer).await.map(Response::Preferred)
+                cluster.handle_prefer(prefer).await.map(Response::Preferred)
             }),
             Request::Get(get) => {
                 cluster.spawn_within(&cluster.lookups, incoming, async move |cluster| {
-                    cluster.answer_get(get).await.map(Response::Got)
+                    cluster.handle_get(get).await.map(Response::Got)
                 });
             }
             Request::Checksum(checksum) => cluster.spawn(incoming, async move |cluster| {
@@ -437,7 +437,7 @@ impl Service for Answers {
             }),
             Request::ReplaceReplica(replace) => {
                 cluster.spawn(incoming, async move |cluster| {
-                    cluster.answer_replace(from, replace).await.map(Response::ReplicaReplaced)
+                    cluster.handle_replace(from, replace).await.map(Response::ReplicaReplaced)
                 });
             }
             Request::VerifyLog(verify) => cluster.spawn(incoming, async move |cluster| {
@@ -468,7 +468,7 @@ impl Service for Answers {
             Request::Detour(detour) => cluster.detour(incoming, detour),
             Request::Relay(request) => cluster.relay(incoming, request),
             Request::CancelRelay(request) => cluster.cancel_relay(incoming, request.id),
-            Request::Quorum(_) => incoming.reply.send(cluster.answer_quorum()),
+            Request::Quorum(_) => incoming.reply.send(cluster.handle_quorum()),
             Request::Ping(_) => incoming.reply.send(Ok(Response::Pong(Default::default()))),
             Request::PreVote(vote) if !cluster.admits_pre_vote(vote.group, incoming.from) => {
                 incoming.reply.send(Err(
@@ -499,8 +499,8 @@ impl Service for Answers {
         self.0.broker().is_ok_and(|broker| broker.steps_back())
     }
 
-    fn room_bytes(&self) -> Option<u64> {
-        self.0.broker().ok().map(|broker| broker.reported_room())
+    fn free_bytes(&self) -> Option<u64> {
+        self.0.broker().ok().map(|broker| broker.reported_free_bytes())
     }
 
     fn sync_latency(&self) -> std::time::Duration {

@@ -1,6 +1,6 @@
 //! A node whose ports are bound and whose engine is open, on its way to serving.
 //!
-//! A node of a cluster may be on its way for as long as the others are missing. It answers `/healthz` and `/readyz`
+//! A node of a cluster may be on its way for as long as the others are missing. It serves `/healthz` and `/readyz`
 //! meanwhile, and whoever stops it stops it in order.
 
 use std::net::SocketAddr;
@@ -15,7 +15,9 @@ use tokio_util::task::TaskTracker;
 use super::listeners::{self, Bound};
 use super::parts::{self, bind, host_port, peer_address};
 use super::{access, fence, reported, security, version};
-use crate::node::cluster::{Answers, Cluster, Directory, Own, Rebuilder, Standing, new_cluster_id};
+use crate::node::cluster::{
+    Cluster, Directory, Own, PeerService, Rebuilder, Standing, new_cluster_id,
+};
 use crate::node::error::Error;
 use jangbu_base::config::Config;
 use jangbu_base::config::memory::Sizes;
@@ -65,7 +67,7 @@ pub(super) struct Ports {
 }
 
 impl Opened {
-    /// Binds the ports, opens the engine and answers HTTP and other nodes.
+    /// Binds the ports, opens the engine and responds to HTTP and other nodes.
     pub(super) async fn open(mut config: Config) -> Result<(Self, Ports), Error> {
         let (security, configs) = security::load(&config)?;
         let (registry, registry_addr) = match config.registry_listen {
@@ -156,9 +158,9 @@ impl Opened {
         tasks.spawn(platform::task(Arc::clone(&cluster).record_progress(draining.clone())));
         let has_peers = listener.is_some();
         if let Some(listener) = listener {
-            let answers = Arc::new(Answers(Arc::clone(&cluster)));
+            let service = Arc::new(PeerService(Arc::clone(&cluster)));
             let peers = cluster.peers.clone();
-            tasks.spawn(platform::task(peer::serve(listener, peers, answers, draining.clone())));
+            tasks.spawn(platform::task(peer::serve(listener, peers, service, draining.clone())));
         }
         Ok(Self {
             config,

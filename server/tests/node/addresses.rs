@@ -25,9 +25,9 @@ async fn registered(node: &Node, addresses: [SocketAddr; 3]) -> i32 {
         .with_partitions(vec![PartitionData::default()]);
     let request = DescribeQuorumRequest::default().with_topics(vec![topic]);
     until("the new addresses in the metadata", async || {
-        let answer = Client::connect(node).await.ask(&request, 2).await;
-        let quorum = answer.topics.first()?.partitions.first()?;
-        let ports = answer.nodes.iter().flat_map(|node| &node.listeners).map(|at| at.port);
+        let response = Client::connect(node).await.ask(&request, 2).await;
+        let quorum = response.topics.first()?.partitions.first()?;
+        let ports = response.nodes.iter().flat_map(|node| &node.listeners).map(|at| at.port);
         let level =
             quorum.current_voters.iter().filter(|v| v.log_end_offset == quorum.high_watermark);
         let is_done = ports.eq(addresses.map(|address| address.port())) && level.count() == 3;

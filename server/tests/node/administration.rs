@@ -281,7 +281,7 @@ async fn a_replica_can_be_moved_only_to_the_log_directory_that_it_is_in() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn no_feature_can_be_changed_and_the_answer_says_why() {
+async fn no_feature_can_be_changed_and_the_response_says_why() {
     let dir = tempdir().unwrap();
     let node = start(dir.path()).await;
     let mut client = Client::connect(&node).await;

@@ -108,8 +108,8 @@ async fn a_subscription_is_validated_stored_described_and_deleted() {
         ("s", ("metrics", SET, "a,,b"), INVALID_CONFIG, "values must not be empty"),
         ("s", ("match", SET, "client_id=a=b"), INVALID_CONFIG, "Illegal client matching pattern"),
     ] {
-        let answer = edit(&mut client, CLIENT_METRICS, name, &[change]).await;
-        assert!(answer.0 == code && answer.1.contains(message), "{change:?}: {answer:?}");
+        let response = edit(&mut client, CLIENT_METRICS, name, &[change]).await;
+        assert!(response.0 == code && response.1.contains(message), "{change:?}: {response:?}");
     }
     assert_eq!(edit(&mut client, CLIENT_METRICS, "s", &[("metrics", APPEND, "c.")]).await.0, 0);
     node.shutdown().await;

@@ -65,8 +65,8 @@ async fn table(node: &Node) -> (BTreeMap<String, (i64, Option<String>)>, Vec<i64
     let (mut table, mut offsets) = (BTreeMap::new(), Vec::new());
     let mut from = offset(&mut client, -2).await;
     while from < end {
-        let answer = client.fetch("t", from, 1, Duration::from_secs(5)).await;
-        let bytes = record_bytes(&answer);
+        let response = client.fetch("t", from, 1, Duration::from_secs(5)).await;
+        let bytes = record_bytes(&response);
         assert!(!bytes.is_empty(), "a reader stands at {from} and never gets to {end}");
         assert!(!record_counts(&bytes).contains(&0), "an empty batch was served at {from}");
         from = behind(&bytes);
@@ -120,14 +120,14 @@ async fn fill(node: &Node, rounds: usize, bytes: usize) -> BTreeMap<String, (i64
             .iter()
             .map(|(key, value)| (Some(key.as_str()), Some(value.as_str()), 1_000))
             .collect();
-        let answer = until("an answer of the leader", async || {
-            // It is none for a moment when others have not answered it for long, as on a busy machine.
-            let answer = client.produce("t", 0, keyed(&records, Compression::None)).await;
-            (answer.error_code != NOT_LEADER_OR_FOLLOWER).then_some(answer)
+        let response = until("a response of the leader", async || {
+            // It is none for a moment when others have not responded to it for long, as on a busy machine.
+            let response = client.produce("t", 0, keyed(&records, Compression::None)).await;
+            (response.error_code != NOT_LEADER_OR_FOLLOWER).then_some(response)
         })
         .await;
-        assert_eq!(answer.error_code, 0, "{:?}", answer.error_message);
-        for ((key, value), offset) in values.into_iter().zip(answer.base_offset..) {
+        assert_eq!(response.error_code, 0, "{:?}", response.error_message);
+        for ((key, value), offset) in values.into_iter().zip(response.base_offset..) {
             expected.insert(key, (offset, Some(value)));
         }
     }
@@ -427,7 +427,7 @@ async fn purged(leader: &Node, others: &[&Node]) -> BTreeMap<String, (i64, Optio
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_replica_that_is_added_is_sent_what_was_cleaned_and_answers_the_same_as_leader() {
+async fn a_replica_that_is_added_is_sent_what_was_cleaned_and_responds_the_same_as_leader() {
     let (_plan, nodes) = three().await;
     assert_eq!(create(&nodes[0], eager("t", &[1, 2])).await.0, 0);
     assert_eq!(leader(&nodes[0], "t", 0, &[1, 2]).await, 1);
@@ -448,7 +448,7 @@ async fn a_replica_that_is_added_is_sent_what_was_cleaned_and_answers_the_same_a
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_follower_that_was_away_is_sent_what_was_cleaned_and_answers_the_same_as_leader() {
+async fn a_follower_that_was_away_is_sent_what_was_cleaned_and_responds_the_same_as_leader() {
     let (plan, mut nodes) = three().await;
     assert_eq!(create(&nodes[0], eager("t", &[1, 2, 3])).await.0, 0);
     assert_eq!(leader(&nodes[0], "t", 0, &[1, 2, 3]).await, 1);

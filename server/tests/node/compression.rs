@@ -48,8 +48,12 @@ async fn every_codec_becomes_every_other_with_the_same_records() {
             let sequence = Sequence { producer_id: 9, first };
             let records = [(1_000, "a"), (900, long.as_str()), (1_100, "c")];
             let batch = timed_batch(&records, sequence, sent);
-            let answer = client.produce("t", 0, batch.clone()).await;
-            assert_eq!((answer.error_code, answer.base_offset), (0, offset), "{wanted} {sent:?}");
+            let response = client.produce("t", 0, batch.clone()).await;
+            assert_eq!(
+                (response.error_code, response.base_offset),
+                (0, offset),
+                "{wanted} {sent:?}"
+            );
             let bytes = stored(&mut client, offset).await;
             let header = jangbu_engine::batch::verify(&bytes).expect("a sound batch");
             assert_eq!((header.codec(), header.record_count), (number, 3));

@@ -1,4 +1,4 @@
-//! Configs changed while the node runs: what is answered, what is reported, and what survives.
+//! Configs changed while the node runs: what the response is, what is reported, and what survives.
 
 use jangbu_server::Node;
 use kafka_protocol::ResponseError;
@@ -43,14 +43,14 @@ pub(crate) async fn edit(
         .with_resource_name(text(name))
         .with_configs(edits.iter().map(config).collect());
     let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
-    let answer = client.ask(&request, 1).await.responses.remove(0);
-    (answer.error_code, answer.error_message.unwrap_or_default().to_string())
+    let response = client.ask(&request, 1).await.responses.remove(0);
+    (response.error_code, response.error_message.unwrap_or_default().to_string())
 }
 
 /// Sets one config, which must succeed.
 pub(crate) async fn set(client: &mut Client, kind: i8, name: &str, config: &str, value: &str) {
-    let answer = edit(client, kind, name, &[(config, SET, value)]).await;
-    assert_eq!(answer, (0, String::new()), "{config}={value}");
+    let response = edit(client, kind, name, &[(config, SET, value)]).await;
+    assert_eq!(response, (0, String::new()), "{config}={value}");
 }
 
 /// Value and source of one config, as `value/source`.
@@ -90,8 +90,8 @@ async fn the_next_produce_is_judged_by_the_new_value() {
         assert_eq!(client.produce("t", 0, large.clone()).await.error_code, 0);
         set(&mut client, kind, name, config, "1000").await;
         assert_eq!(client.produce("t", 0, large.clone()).await.error_code, too_large, "{config}");
-        let answer = edit(&mut client, kind, name, &[(config, DELETE, "")]).await;
-        assert_eq!(answer.0, 0);
+        let response = edit(&mut client, kind, name, &[(config, DELETE, "")]).await;
+        assert_eq!(response.0, 0);
     }
     set(&mut client, BROKER, "", "min.insync.replicas", "2").await;
     assert_eq!(client.produce("t", 0, large).await.error_code, 0, "capped at one replica");
@@ -134,8 +134,8 @@ async fn one_bad_resource_harms_no_other_and_nothing_of_it_is_set() {
         resource("nobody", vec![]),
         resource("u", vec![config("retention.ms", "8")]),
     ]);
-    let answers = client.ask(&request, 2).await.responses;
-    let codes: Vec<i16> = answers.iter().map(|answer| answer.error_code).collect();
+    let responses = client.ask(&request, 2).await.responses;
+    let codes: Vec<i16> = responses.iter().map(|response| response.error_code).collect();
     let unknown = ResponseError::UnknownTopicOrPartition.code();
     assert_eq!(codes, [ResponseError::InvalidConfig.code(), unknown, 0]);
     assert_eq!(described(&mut client, TOPIC, "t", "retention.bytes").await, "-1/5");

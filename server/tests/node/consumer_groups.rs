@@ -62,29 +62,29 @@ pub(crate) fn beats(name: &str, member: &str, epoch: i32) -> ConsumerGroupHeartb
         .with_topic_partitions(None)
 }
 
-/// The answer to a heartbeat, once the node coordinates.
+/// The response to a heartbeat, once the node coordinates.
 pub(crate) async fn heard(
     node: &Node,
     ask: &ConsumerGroupHeartbeatRequest,
 ) -> ConsumerGroupHeartbeatResponse {
-    until("a heartbeat is answered", async || {
+    until("a heartbeat gets a response", async || {
         let mut client = Client::connect(node).await;
-        let answer = client.ask(ask, 1).await;
-        let is_passing = matches!(answer.error_code, LOADING | NOT_AVAILABLE | NOT_COORDINATOR);
-        (!is_passing).then_some(answer)
+        let response = client.ask(ask, 1).await;
+        let is_passing = matches!(response.error_code, LOADING | NOT_AVAILABLE | NOT_COORDINATOR);
+        (!is_passing).then_some(response)
     })
     .await
 }
 
-/// The partitions in an answer.
-pub(crate) fn count(answer: &ConsumerGroupHeartbeatResponse) -> Option<usize> {
-    let assignment = answer.assignment.as_ref()?;
+/// The partitions in a response.
+pub(crate) fn count(response: &ConsumerGroupHeartbeatResponse) -> Option<usize> {
+    let assignment = response.assignment.as_ref()?;
     Some(assignment.topic_partitions.iter().map(|topic| topic.partitions.len()).sum())
 }
 
 /// What it has, as it says it.
-fn owned(answer: &ConsumerGroupHeartbeatResponse) -> Vec<TopicPartitions> {
-    let topics = &answer.assignment.as_ref().unwrap().topic_partitions;
+fn owned(response: &ConsumerGroupHeartbeatResponse) -> Vec<TopicPartitions> {
+    let topics = &response.assignment.as_ref().unwrap().topic_partitions;
     let owned = topics.iter().map(|topic| {
         TopicPartitions::default()
             .with_topic_id(topic.topic_id)
@@ -219,9 +219,9 @@ async fn what_kafka_refuses_is_refused() {
         (join().with_subscribed_topic_regex(Some(text("(a"))), INVALID_REGEX),
         (join().with_subscribed_topic_regex(Some(text("((a{999}){999}){999}"))), INVALID_REGEX),
     ] {
-        let answer = heard(&node, &ask).await;
-        assert_eq!(answer.error_code, code, "{:?}", answer.error_message);
-        assert!(answer.error_message.is_some());
+        let response = heard(&node, &ask).await;
+        assert_eq!(response.error_code, code, "{:?}", response.error_message);
+        assert!(response.error_message.is_some());
     }
     let listed = Client::connect(&node).await.ask(&ListGroupsRequest::default(), 5).await;
     assert_eq!(listed.groups.len(), 0, "nothing is left of what was refused");
@@ -251,8 +251,8 @@ async fn a_group_has_configs_of_its_own() {
             .with_resource_name(text("g"))
             .with_configs(vec![wish]);
         let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
-        let answer = client.ask(&request, 1).await.responses.remove(0);
-        assert_eq!(answer.error_code, code, "{name}={value}: {:?}", answer.error_message);
+        let response = client.ask(&request, 1).await.responses.remove(0);
+        assert_eq!(response.error_code, code, "{name}={value}: {:?}", response.error_message);
     }
     let told = heard(&node, &joins("g", "b")).await.heartbeat_interval_ms;
     assert_eq!(told, 1_400);
@@ -311,11 +311,11 @@ async fn the_protocol_is_a_finalized_feature() {
         .with_client_software_name(text("test"))
         .with_client_software_version(text("1"));
     for (version, least) in [(3, 1), (4, 0)] {
-        let answer = client.ask(&request, version).await;
-        let supported = &answer.supported_features[0];
+        let response = client.ask(&request, version).await;
+        let supported = &response.supported_features[0];
         assert_eq!(&*supported.name, "group.version");
         assert_eq!((supported.min_version, supported.max_version), (least, 1));
-        assert_eq!(answer.finalized_features[0].max_version_level, 1);
+        assert_eq!(response.finalized_features[0].max_version_level, 1);
     }
     node.shutdown().await;
 }

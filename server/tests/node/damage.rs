@@ -42,7 +42,7 @@ async fn wait_for_copies(nodes: &[Node], topic: &str, count: i64) {
     }
 }
 
-/// Two topics whose batches lie in tables.
+/// Two topics whose batches lie in SST files.
 pub(crate) async fn fill(dir: &Path) {
     let node = start(dir).await;
     let mut client = Client::connect(&node).await;
@@ -55,7 +55,7 @@ pub(crate) async fn fill(dir: &Path) {
         }
     }
     node.shutdown().await;
-    // A start writes what the write-ahead log held into tables.
+    // A start writes what the write-ahead log held into SST files.
     start(dir).await.shutdown().await;
 }
 

@@ -1,4 +1,4 @@
-//! One client's flood, or its silence, costs the others little: everybody gets room in turn, and nobody keeps it
+//! One client's flood, or its silence, costs the others little: everybody gets memory in turn, and nobody keeps it
 //! without using it.
 
 use std::sync::Arc;
@@ -28,7 +28,7 @@ use super::metrics::samples;
 use super::replication::{create, until};
 use super::restart::ready;
 
-const UNANSWERED: usize = 100;
+const IN_FLIGHT: usize = 100;
 /// Of the flood's batches, while the other client waits for one of its own.
 const IN_BETWEEN_MAX: i64 = 1_000;
 const SMALL: usize = 32 << 20;
@@ -36,23 +36,23 @@ const BATCHES: usize = 300;
 const SILENT_REQUESTS: usize = 64;
 const SLOW: &str = "jangbu_connections_failed_total{reason=\"slow\"}";
 
-/// Keeps as many large requests under way until told to stop; `end` is the offset behind the last one answered.
+/// Keeps as many large requests under way until told to stop; `end` is the offset behind the last one acknowledged.
 async fn flood(mut client: Client, end: Arc<AtomicI64>, done: Arc<AtomicBool>) {
     let request = produce_request("t", 0, batch(&[&"x".repeat(100_000)], NO_SEQUENCE));
-    for _ in 0..UNANSWERED {
+    for _ in 0..IN_FLIGHT {
         client.send(&request, PRODUCE_VERSION).await;
     }
     while !done.load(Ordering::Acquire) {
         let (_, response) = client.receive::<ProduceRequest>(PRODUCE_VERSION).await;
-        let answer = &response.responses[0].partition_responses[0];
-        assert_eq!(answer.error_code, 0, "{:?}", answer.error_message);
-        end.store(answer.base_offset + 1, Ordering::Release);
+        let partition = &response.responses[0].partition_responses[0];
+        assert_eq!(partition.error_code, 0, "{:?}", partition.error_message);
+        end.store(partition.base_offset + 1, Ordering::Release);
         client.send(&request, PRODUCE_VERSION).await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn a_quiet_producer_is_answered_in_turn_beside_a_flood() {
+async fn a_quiet_producer_is_served_in_turn_beside_a_flood() {
     let dir = tempdir().unwrap();
     let small = Config { memory: Some(SMALL), ..config(dir.path()) };
     let node = start_node(small).await.unwrap();
@@ -64,7 +64,7 @@ async fn a_quiet_producer_is_answered_in_turn_beside_a_flood() {
     while end.load(Ordering::Acquire) == 0 {
         tokio::task::yield_now().await;
     }
-    // Both sizes: what is counted against the room for requests, and what is not.
+    // Both sizes: what is counted against the memory for requests, and what is not.
     for (count, size) in [20_000, 10].into_iter().cycle().enumerate() {
         if count >= 30 && end.load(Ordering::Acquire) > 100 + i64::try_from(count).unwrap() {
             break;
@@ -72,9 +72,9 @@ async fn a_quiet_producer_is_answered_in_turn_beside_a_flood() {
         assert!(!flooding.is_finished(), "the flood goes on");
         let mine = batch(&[&"y".repeat(size)], NO_SEQUENCE);
         let before = end.load(Ordering::Acquire);
-        let answer = quiet.produce("t", 0, mine).await;
-        assert_eq!(answer.error_code, 0);
-        let in_between = answer.base_offset - before;
+        let response = quiet.produce("t", 0, mine).await;
+        assert_eq!(response.error_code, 0);
+        let in_between = response.base_offset - before;
         assert!(in_between <= IN_BETWEEN_MAX, "{in_between} batches of the flood came before one");
     }
     done.store(true, Ordering::Release);
@@ -83,7 +83,7 @@ async fn a_quiet_producer_is_answered_in_turn_beside_a_flood() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn members_that_wait_for_each_other_keep_room_from_no_producer() {
+async fn members_that_wait_for_each_other_keep_memory_from_no_producer() {
     const JOIN_VERSION: i16 = 3;
     let dir = tempdir().unwrap();
     let small = Config { memory: Some(SMALL), ..config(dir.path()) };
@@ -95,7 +95,7 @@ async fn members_that_wait_for_each_other_keep_room_from_no_producer() {
     heartbeat(&node, "g", "nobody", 0).await;
     let join = joining("g", &[("range", Bytes::from(vec![0; 1_000_000]))]);
     let mut waiting = Vec::new();
-    // All that requests and members have room for.
+    // All that requests and members have memory for.
     for _ in 0..4 {
         let mut member = Client::connect(&node).await;
         member.send(&join, JOIN_VERSION).await;
@@ -124,21 +124,21 @@ async fn members_that_wait_for_each_other_keep_room_from_no_producer() {
     node.shutdown().await;
 }
 
-/// Lets so many clients connect that read no answers, and more until answers take up so much room: on a busy machine the first
+/// Lets so many clients connect that read no responses, and more until responses take up so many bytes: on a busy machine the first
 /// may have been sent away before anybody looks.
 async fn silent_until<T>(
     node: &Node,
     count: usize,
-    answer_bytes: f64,
+    response_bytes: f64,
     connect: impl AsyncFn() -> T,
 ) -> Vec<T> {
     let mut silent = Vec::new();
     for _ in 0..count {
         silent.push(connect().await);
     }
-    until("they keep all room", async || {
+    until("they keep all memory", async || {
         let taken = samples(node).await["jangbu_answer_bytes"];
-        if taken < answer_bytes {
+        if taken < response_bytes {
             silent.push(connect().await);
             return None;
         }
@@ -149,7 +149,7 @@ async fn silent_until<T>(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn http_clients_that_read_no_answers_keep_room_from_consumers_for_a_while_only() {
+async fn http_clients_that_read_no_responses_keep_memory_from_consumers_for_a_while_only() {
     let dir = tempdir().unwrap();
     let small = Config { memory: Some(SMALL), request_arrival_ms: 300, ..config(dir.path()) };
     let node = start_node(small).await.unwrap();
@@ -174,7 +174,7 @@ async fn http_clients_that_read_no_answers_keep_room_from_consumers_for_a_while_
     };
     // After a minute they would go for being idle.
     let read = tokio::time::timeout(Duration::from_secs(30), reading).await;
-    assert!(read.is_ok(), "consumers got no room");
+    assert!(read.is_ok(), "consumers got no memory");
     node.shutdown().await;
 }
 
@@ -221,7 +221,7 @@ async fn filled(node: &Node, batches: usize) -> Client {
     client
 }
 
-/// A client that asks for a mebibyte so many times and reads no answer.
+/// A client that asks for a mebibyte so many times and reads no response.
 async fn silent(node: &Node, requests: usize) -> Client {
     let mut client = Client::connect(node).await;
     let request = fetch_request("t", 0, 1, Duration::ZERO);
@@ -306,7 +306,7 @@ async fn a_producer_that_reads_no_responses_holds_no_request_memory() {
 async fn read_beside_slow_readers(node: &Node) -> Vec<Client> {
     let limit = samples(node).await["jangbu_answer_limit_bytes"];
     assert_eq!(limit, f64::from(2 << 20));
-    // Beyond what the kernel holds for them, each of them holds an answer of a mebibyte or waits for room.
+    // Beyond what the kernel holds for them, each of them holds a response of a mebibyte or waits for memory.
     let kept =
         silent_until(node, 6, limit * 0.9, async || silent(node, SILENT_REQUESTS).await).await;
     let reading = async {
@@ -321,7 +321,7 @@ async fn read_beside_slow_readers(node: &Node) -> Vec<Client> {
     let watching = async {
         loop {
             let taken = samples(node).await["jangbu_answer_bytes"];
-            assert!(taken <= limit, "{taken} bytes of answers");
+            assert!(taken <= limit, "{taken} bytes of responses");
         }
     };
     tokio::select! {
@@ -332,7 +332,7 @@ async fn read_beside_slow_readers(node: &Node) -> Vec<Client> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn a_fetch_that_waits_for_more_holds_nothing_and_wants_no_more_than_there_is_room_for() {
+async fn a_fetch_that_waits_for_more_holds_nothing_and_wants_no_more_than_there_is_memory_for() {
     let dir = tempdir().unwrap();
     let small = Config { memory: Some(SMALL), ..config(dir.path()) };
     let node = start_node(small).await.unwrap();
@@ -354,7 +354,7 @@ async fn a_fetch_that_waits_for_more_holds_nothing_and_wants_no_more_than_there_
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn a_client_that_reads_late_keeps_its_connection_while_nobody_wants_its_room() {
+async fn a_client_that_reads_late_keeps_its_connection_while_nobody_wants_its_memory() {
     const REQUESTS: usize = 20;
     let dir = tempdir().unwrap();
     let hasty = Config { memory: Some(SMALL), request_arrival_ms: 1, ..config(dir.path()) };

@@ -1,4 +1,4 @@
-//! What fetching answers: whole batches, long polls, and limits.
+//! What fetching returns: whole batches, long polls, and limits.
 
 use std::time::{Duration, Instant};
 
@@ -104,9 +104,10 @@ async fn a_long_poll_does_not_wait_for_what_its_limits_keep_out() {
     // One and a half batches: there will never be more than one.
     let mut request = fetch_request("t", 0, 1_500, Duration::from_secs(600));
     request.topics[0].partitions[0].partition_max_bytes = 1_500;
-    let answer = client.ask(&request, FETCH_VERSION);
-    let answer = tokio::time::timeout(Duration::from_secs(300), answer).await.expect("an answer");
-    assert_eq!(records(&answer).len(), 1);
+    let response = client.ask(&request, FETCH_VERSION);
+    let response =
+        tokio::time::timeout(Duration::from_secs(300), response).await.expect("a response");
+    assert_eq!(records(&response).len(), 1);
     node.shutdown().await;
 }
 
@@ -191,7 +192,7 @@ async fn partitions_that_do_not_fit_are_not_read_from_the_disk() {
         };
         page.lines().find_map(reads).unwrap()
     };
-    // The first answer tells how large batches are.
+    // The first response tells how large batches are.
     client.ask(&request, FETCH_VERSION).await;
     let before = disk_reads().await;
     let response = client.ask(&request, FETCH_VERSION).await;

@@ -118,10 +118,10 @@ pub(crate) async fn stop_all(nodes: Vec<Node>) {
 /// The cluster id and the brokers that a node tells.
 async fn told(node: &Node) -> (String, Vec<i32>) {
     let mut client = Client::connect(node).await;
-    let answer = client.ask(&MetadataRequest::default().with_topics(Some(Vec::new())), 12).await;
-    let mut brokers: Vec<i32> = answer.brokers.iter().map(|broker| broker.node_id.0).collect();
+    let response = client.ask(&MetadataRequest::default().with_topics(Some(Vec::new())), 12).await;
+    let mut brokers: Vec<i32> = response.brokers.iter().map(|broker| broker.node_id.0).collect();
     brokers.sort_unstable();
-    (answer.cluster_id.unwrap().to_string(), brokers)
+    (response.cluster_id.unwrap().to_string(), brokers)
 }
 
 /// Waits until a node tells these brokers, and returns the cluster's id.
@@ -182,8 +182,8 @@ async fn a_command_is_taken_by_every_node() {
     for (node, topic) in nodes.iter().zip(["a", "b", "c"]) {
         let mut client = Client::connect(node).await;
         client.create_topic(topic, 1).await;
-        let answer = client.ask(&MetadataRequest::default().with_topics(None), 12).await;
-        let names: Vec<_> = answer.topics.iter().filter_map(|t| t.name.as_ref()).collect();
+        let response = client.ask(&MetadataRequest::default().with_topics(None), 12).await;
+        let names: Vec<_> = response.topics.iter().filter_map(|t| t.name.as_ref()).collect();
         assert!(names.iter().any(|name| name.as_str() == topic), "it reads what it wrote");
     }
     stop_all(nodes).await;

@@ -79,7 +79,7 @@ pub(super) async fn commit(
     generation: i32,
     offset: i64,
 ) -> i16 {
-    until("a commit is answered", async || {
+    until("a commit gets a response", async || {
         let mut client = Client::connect(node).await;
         let request = committing(name, member, generation, offset);
         let code = client.ask(&request, 8).await.topics[0].partitions[0].error_code;
@@ -98,9 +98,9 @@ fn fetching(name: &str) -> OffsetFetchRequest {
 pub(super) async fn committed(node: &Node, name: &str) -> (i64, String) {
     until("a committed offset", async || {
         let mut client = Client::connect(node).await;
-        let answer = client.ask(&fetching(name), 7).await;
-        assert!(answer.error_code == 0 || is_passing(answer.error_code));
-        let found = answer.topics.first()?.partitions[0].clone();
+        let response = client.ask(&fetching(name), 7).await;
+        assert!(response.error_code == 0 || is_passing(response.error_code));
+        let found = response.topics.first()?.partitions[0].clone();
         Some((found.committed_offset, found.metadata.unwrap_or_default().to_string()))
     })
     .await
@@ -129,14 +129,14 @@ pub(crate) fn joining(name: &str, protocols: &[(&'static str, Bytes)]) -> JoinGr
 }
 
 /// Somebody joins as the only member, says so many bytes for each of two protocols, and gives itself an assignment of so many: its id,
-/// and what the assignment is answered.
+/// and the response to the assignment.
 async fn shares_out(node: &Node, name: &str, said: usize, given: usize) -> (String, i16) {
     let mut client = Client::connect(node).await;
     let metadata = Bytes::from(vec![0; said]);
     let mut join = joining(name, &[("range", metadata.clone()), ("sticky", metadata)]);
     let first = until("the coordinator takes members", async || {
-        let answer = client.ask(&join, 5).await;
-        (!is_passing(answer.error_code)).then_some(answer)
+        let response = client.ask(&join, 5).await;
+        (!is_passing(response.error_code)).then_some(response)
     })
     .await;
     assert_eq!(first.error_code, MEMBER_ID_REQUIRED);
@@ -158,7 +158,7 @@ async fn shares_out(node: &Node, name: &str, said: usize, given: usize) -> (Stri
 }
 
 pub(super) async fn heartbeat(node: &Node, name: &str, member: &str, generation: i32) -> i16 {
-    until("a heartbeat is answered", async || {
+    until("a heartbeat gets a response", async || {
         let mut client = Client::connect(node).await;
         let request = HeartbeatRequest::default()
             .with_group_id(group(name))
@@ -336,8 +336,8 @@ async fn the_topic_of_the_groups_gets_no_more_partitions() {
         .with_assignments(None);
     let request =
         CreatePartitionsRequest::default().with_topics(vec![more]).with_timeout_ms(10_000);
-    let answer = Client::connect(&node).await.ask(&request, 3).await.results.remove(0);
-    assert_eq!(answer.error_code, INVALID_PARTITIONS, "{:?}", answer.error_message);
+    let response = Client::connect(&node).await.ask(&request, 3).await.results.remove(0);
+    assert_eq!(response.error_code, INVALID_PARTITIONS, "{:?}", response.error_message);
     node.shutdown().await;
 }
 
@@ -358,9 +358,9 @@ async fn commits_that_are_sent_together_share_batches_and_keep_their_order() {
     frames.push(client.frame(&fetching(NAME), 7).1);
     client.send_bytes(&frames.concat()).await;
     for (offset, asked) in (1..).zip(ids) {
-        let (id, answer) = client.receive::<OffsetCommitRequest>(8).await;
+        let (id, response) = client.receive::<OffsetCommitRequest>(8).await;
         assert_eq!(
-            (id, answer.topics[0].partitions[0].error_code != 0),
+            (id, response.topics[0].partitions[0].error_code != 0),
             (asked, is_refused(offset))
         );
     }
@@ -385,8 +385,8 @@ async fn large_commits_that_are_sent_together_wait_instead_of_being_refused() {
     let mut request = committing(&name, "", -1, 1);
     request.topics[0].partitions.resize_with(80, Default::default);
     for _ in client.send_burst(&request, 8, 64).await {
-        let (_, answer) = client.receive::<OffsetCommitRequest>(8).await;
-        assert_eq!(answer.topics[0].partitions[0].error_code, 0);
+        let (_, response) = client.receive::<OffsetCommitRequest>(8).await;
+        assert_eq!(response.topics[0].partitions[0].error_code, 0);
     }
     node.shutdown().await;
 }

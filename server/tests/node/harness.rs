@@ -118,7 +118,7 @@ impl Client {
         Self { stream: Box::new(stream), next_id: 0 }
     }
 
-    /// Sends a request without waiting for its answer; its correlation id.
+    /// Sends a request without waiting for its response; its correlation id.
     pub(crate) async fn send<R: Request>(&mut self, request: &R, version: i16) -> i32 {
         let (id, frame) = self.frame(request, version);
         self.send_bytes(&frame).await;
@@ -180,12 +180,12 @@ impl Client {
         Some(frame.into())
     }
 
-    /// The next answer and its correlation id.
+    /// The next response and its correlation id.
     pub(crate) async fn receive<R: Request>(&mut self, version: i16) -> (i32, R::Response)
     where
         R::Response: Decodable + HeaderVersion,
     {
-        self.receive_if_any::<R>(version).await.expect("an answer")
+        self.receive_if_any::<R>(version).await.expect("a response")
     }
 
     /// The same, or `None` when the node has closed the connection.
@@ -200,7 +200,7 @@ impl Client {
         let header_version = R::Response::header_version(version);
         let header = ResponseHeader::decode(&mut frame, header_version).unwrap();
         let response = R::Response::decode(&mut frame, version).unwrap();
-        assert!(!frame.has_remaining(), "bytes follow the answer");
+        assert!(!frame.has_remaining(), "bytes follow the response");
         Some((header.correlation_id, response))
     }
 
@@ -383,12 +383,12 @@ pub(crate) fn decoded(mut batches: Bytes) -> Vec<Record> {
     sets.into_iter().flat_map(|set| set.records).collect()
 }
 
-/// The answer of a node that closes connections soon: on a busy machine a client may be too late, and connects again.
+/// The response of a node that closes connections soon: on a busy machine a client may be too late, and connects again.
 pub(crate) async fn ask_hasty<R: Request>(node: &Node, request: &R, version: i16) -> R::Response
 where
     R::Response: Decodable + HeaderVersion,
 {
-    until("an answer before the connection is closed", async || {
+    until("a response before the connection is closed", async || {
         let mut client = Client::connect(node).await;
         let (_, frame) = client.frame(request, version);
         client.stream.write_all(&frame).await.ok()?;
@@ -407,9 +407,9 @@ pub(crate) async fn http_get_at(address: SocketAddr, path: &str) -> Option<(Stri
     let mut stream = TcpStream::connect(address).await.ok()?;
     let request = format!("GET {path} HTTP/1.1\r\nHost: test\r\nConnection: close\r\n\r\n");
     stream.write_all(request.as_bytes()).await.ok()?;
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).await.ok()?;
-    let (head, body) = answer.split_once("\r\n\r\n")?;
+    let mut response = String::new();
+    stream.read_to_string(&mut response).await.ok()?;
+    let (head, body) = response.split_once("\r\n\r\n")?;
     Some((head.lines().next()?.to_owned(), body.to_owned()))
 }
 

@@ -86,9 +86,9 @@ async fn filled(nodes: &[Node]) -> (&Node, Client) {
     let value = noise(0, 900_000);
     let mut client = Client::connect(leader).await;
     for _ in 0..6 {
-        let answer =
+        let response =
             client.ask(&produce_request("large", 0, batch(&[&value], NO_SEQUENCE)), 9).await;
-        assert_eq!(answer.responses[0].partition_responses[0].error_code, 0);
+        assert_eq!(response.responses[0].partition_responses[0].error_code, 0);
     }
     (leader, client)
 }

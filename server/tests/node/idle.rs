@@ -40,13 +40,13 @@ async fn end(client: &mut Client) -> (i64, i32) {
         ListOffsetsTopic::default().with_name(topic_name("t")).with_partitions(vec![partition]);
     let request = ListOffsetsRequest::default().with_topics(vec![topic]);
     let response = client.ask(&request, 7).await;
-    let answer = &response.topics[0].partitions[0];
-    assert_eq!(answer.error_code, 0);
-    (answer.offset, answer.leader_epoch)
+    let listed = &response.topics[0].partitions[0];
+    assert_eq!(listed.error_code, 0);
+    (listed.offset, listed.leader_epoch)
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_sleeping_partition_answers_and_a_write_wakes_it_in_the_same_epoch() {
+async fn a_sleeping_partition_responds_and_a_write_wakes_it_in_the_same_epoch() {
     let dir = tempdir().unwrap();
     let node = sleepy(dir.path()).await;
     let mut client = Client::connect(&node).await;
@@ -63,8 +63,8 @@ async fn a_sleeping_partition_answers_and_a_write_wakes_it_in_the_same_epoch() {
         let fetched = records(&client.fetch("t", 0, 1, Duration::ZERO).await);
         assert_eq!(fetched.len(), usize::try_from(offset + round).unwrap(), "a fetch, asleep");
         asleep(&node).await;
-        let answer = client.produce("t", 0, batch(&["c"], NO_SEQUENCE)).await;
-        assert_eq!((answer.error_code, answer.base_offset), (0, offset + round), "a write");
+        let response = client.produce("t", 0, batch(&["c"], NO_SEQUENCE)).await;
+        assert_eq!((response.error_code, response.base_offset), (0, offset + round), "a write");
         assert_eq!(end(&mut client).await, (offset + round + 1, epoch), "the same epoch");
     }
     node.shutdown().await;

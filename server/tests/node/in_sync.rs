@@ -63,7 +63,7 @@ async fn pass(
     let mut to = TcpStream::connect(to).await.ok()?;
     to.write_u32(length).await.ok()?;
     to.write_all(&frame).await.ok()?;
-    let ((mut asks, mut is_answered), (mut answers, mut is_asked)) = (from.split(), to.split());
+    let ((mut asks, mut caller_output), (mut responses, mut is_asked)) = (from.split(), to.split());
     let asking = async {
         let mut bytes = vec![0; 64 << 10];
         loop {
@@ -75,7 +75,7 @@ async fn pass(
     };
     tokio::select! {
         ended = asking => ended,
-        _ = tokio::io::copy(&mut answers, &mut is_answered) => None,
+        _ = tokio::io::copy(&mut responses, &mut caller_output) => None,
     }
 }
 
@@ -107,14 +107,14 @@ async fn tells_in_sync(node: &Node, name: &str, ids: &[i32]) {
         let asked = TopicRequest::default().with_name(topic_name(name));
         let request = DescribeTopicPartitionsRequest::default().with_topics(vec![asked]);
         // As `kafka-topics.sh --describe` asks.
-        let answer = Client::connect(node)
+        let response = Client::connect(node)
             .await
             .ask(&request.with_response_partition_limit(10), 0)
             .await
             .topics
             .remove(0);
-        assert_eq!(answer.partitions[0].offline_replicas.len(), 0);
-        (told.isr_nodes == ids && answer.partitions[0].isr_nodes == ids).then_some(())
+        assert_eq!(response.partitions[0].offline_replicas.len(), 0);
+        (told.isr_nodes == ids && response.partitions[0].isr_nodes == ids).then_some(())
     })
     .await;
 }
@@ -168,8 +168,8 @@ async fn a_live_replica_that_gets_nothing_is_out_of_sync_until_it_has_caught_up(
     assert_eq!(produce(&nodes, "most", "three").await, 2, "two are in sync");
     let mut client = Client::connect(&nodes[0]).await;
     let refused = until("too few are in sync", async || {
-        let answer = client.produce("all", 0, batch(&["two"], NO_SEQUENCE)).await;
-        Some(answer.error_code).filter(|code| *code != 0)
+        let response = client.produce("all", 0, batch(&["two"], NO_SEQUENCE)).await;
+        Some(response.error_code).filter(|code| *code != 0)
     })
     .await;
     assert_eq!(refused, NOT_ENOUGH_REPLICAS);

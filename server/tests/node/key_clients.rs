@@ -1,4 +1,4 @@
-//! Who asks for keys and who answers: the client, every node of a cluster, and requests that are none; and what a
+//! Who asks for keys and who responds: the client, every node of a cluster, and requests that are none; and what a
 //! compacted topic does not take in.
 
 #[path = "key_partitions.rs"]
@@ -34,9 +34,9 @@ async fn the_client_asks_by_key_alone() {
         assert_eq!(found.record.value.as_deref(), Some(format!("new {i}").as_bytes()));
     }
     assert_eq!(client.get("t", "key 50").await.unwrap(), None);
-    let answer = client.look_up("t", &KeyQuery::key("key 7").limit(5)).await.unwrap();
-    assert_eq!(answer.records.len(), 2, "{answer:?}");
-    let first = &answer.records[1];
+    let response = client.look_up("t", &KeyQuery::key("key 7").limit(5)).await.unwrap();
+    assert_eq!(response.records.len(), 2, "{response:?}");
+    let first = &response.records[1];
     let past = KeyQuery::key("key 7").at_offset(first.offset);
     assert_eq!(client.look_up("t", &past).await.unwrap().records, vec![first.clone()]);
     let unknown = client.look_up("t", &KeyQuery::key("key 7").partition(5)).await.unwrap_err();
@@ -49,7 +49,7 @@ async fn the_client_asks_by_key_alone() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_node_answers_for_the_leader_and_a_replica_by_itself_where_that_is_enough() {
+async fn every_node_responds_for_the_leader_and_a_replica_by_itself_where_that_is_enough() {
     let plan = Plan::new();
     let mut nodes = plan.start_all([1, 2, 3]).await;
     tells(&nodes[0], &[1, 2, 3]).await;
@@ -63,24 +63,24 @@ async fn every_node_answers_for_the_leader_and_a_replica_by_itself_where_that_is
             let led = leader(&nodes[0], "t", 0, &ids).await;
             let at = nodes.iter().find(|node| node.id() == led)?;
             let batch = keyed(&[(Some("k"), Some(&value), 1_000)], Compression::None);
-            let answer = Client::connect(at).await.produce("t", 0, batch).await;
-            (answer.error_code == 0).then_some(answer.base_offset)
+            let response = Client::connect(at).await.produce("t", 0, batch).await;
+            (response.error_code == 0).then_some(response.base_offset)
         })
         .await;
         assert!(offset >= written);
         written = offset + 1;
         for node in &nodes {
             leader(node, "t", 0, &ids).await;
-            let found = until("an answer", async || {
-                let answer = http(node, "/topics/t/keys/k", "").await;
-                (answer.status != 503).then_some(answer)
+            let found = until("a response", async || {
+                let response = http(node, "/topics/t/keys/k", "").await;
+                (response.status != 503).then_some(response)
             })
             .await;
             assert_eq!((found.status, &*found.body), (200, &*value), "node {}", node.id());
             assert_eq!(found.header("x-jangbu-offset"), offset.to_string());
             until("a replica has it", async || {
-                let answer = http(node, "/topics/t/keys/k?stale-ok", "").await;
-                (answer.status == 200 && answer.body == value).then_some(())
+                let response = http(node, "/topics/t/keys/k?stale-ok", "").await;
+                (response.status == 200 && response.body == value).then_some(())
             })
             .await;
             let asking = key_client(node).await;
@@ -152,8 +152,8 @@ async fn one_batch_without_keys_leaves_the_other_partitions_of_its_request_alone
         .with_acks(-1)
         .with_timeout_ms(10_000)
         .with_topic_data(vec![topic]);
-    let answer = client.ask(&request, 9).await;
-    let codes = answer.responses[0].partition_responses.iter().map(|p| p.error_code);
+    let response = client.ask(&request, 9).await;
+    let codes = response.responses[0].partition_responses.iter().map(|p| p.error_code);
     assert_eq!(codes.collect::<Vec<_>>(), [0, 87, 0]);
     assert_eq!(http(&node, "/topics/t/keys/a?partition=0", "").await.body, "v");
     node.shutdown().await;
@@ -180,9 +180,9 @@ async fn a_request_for_keys_that_does_not_decode_ends_its_connection_and_no_othe
     assert_eq!(client.receive_frame().await, None, "there is no version 1");
     let mut client = Client::connect(&node).await;
     client.send_frame(&header(0)).await;
-    let answer = client.receive_frame().await.expect("an answer");
-    assert_eq!(&answer[..5], [0, 0, 0, 7, 0], "correlation id and no tagged fields");
-    assert_eq!(&answer[5..7], [8, 3], "an unknown topic");
+    let response = client.receive_frame().await.expect("a response");
+    assert_eq!(&response[..5], [0, 0, 0, 7, 0], "correlation id and no tagged fields");
+    assert_eq!(&response[5..7], [8, 3], "an unknown topic");
     write(&mut other, "t", 0, &[(Some("z"), Some("z"), 1_000)]).await;
     node.shutdown().await;
 }

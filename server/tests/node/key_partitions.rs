@@ -1,4 +1,4 @@
-//! A key is found in whichever partition it was written to, over HTTP and by the client, and an answer that may
+//! A key is found in whichever partition it was written to, over HTTP and by the client, and a response that may
 //! not be the newest comes with a warning.
 
 use std::time::Duration;
@@ -76,7 +76,7 @@ async fn a_key_is_found_whichever_partitioner_wrote_it_and_naming_it_costs_one_l
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_key_in_several_partitions_is_answered_by_timestamp_with_a_warning() {
+async fn a_key_in_several_partitions_is_resolved_by_timestamp_with_a_warning() {
     let dir = tempdir().unwrap();
     let node = start(dir.path()).await;
     assert_eq!(create(&node, compacted("t", 3, 1)).await.0, 0);
@@ -150,7 +150,7 @@ async fn three_nodes_search_each_other_and_an_unavailable_partition_is_never_tak
         put(&nodes, partition, (&format!("k{partition}"), Some("v"), 1_000)).await;
     }
     for node in &nodes {
-        until("every partition answers", async || {
+        until("every partition responds", async || {
             (http(node, "/topics/t/keys/none", "").await.status == 404).then_some(())
         })
         .await;

@@ -49,15 +49,15 @@ pub(crate) fn keyed(records: &[Keyed<'_>], compression: Compression) -> Bytes {
     encoded.freeze()
 }
 
-/// An answer over HTTP.
+/// A response over HTTP.
 #[derive(Debug)]
-pub(crate) struct Answer {
+pub(crate) struct HttpResponse {
     pub(crate) status: u16,
     headers: BTreeMap<String, String>,
     pub(crate) body: String,
 }
 
-impl Answer {
+impl HttpResponse {
     pub(crate) fn header(&self, name: &str) -> &str {
         self.headers.get(name).map_or("none", String::as_str)
     }
@@ -67,21 +67,21 @@ impl Answer {
     }
 }
 
-pub(crate) async fn http(node: &Node, path: &str, more: &str) -> Answer {
+pub(crate) async fn http(node: &Node, path: &str, more: &str) -> HttpResponse {
     let mut stream = TcpStream::connect(node.http_addr()).await.unwrap();
     let request = format!("GET {path} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n{more}\r\n");
     stream.write_all(request.as_bytes()).await.unwrap();
-    let mut answer = Vec::new();
-    stream.read_to_end(&mut answer).await.unwrap();
-    let answer = String::from_utf8(answer).unwrap();
-    let (head, body) = answer.split_once("\r\n\r\n").unwrap();
+    let mut response = Vec::new();
+    stream.read_to_end(&mut response).await.unwrap();
+    let response = String::from_utf8(response).unwrap();
+    let (head, body) = response.split_once("\r\n\r\n").unwrap();
     let mut lines = head.lines();
     let status = lines.next().unwrap().split(' ').nth(1).unwrap().parse().unwrap();
     let header = |line: &str| {
         let (name, value) = line.split_once(": ").unwrap();
         (name.to_lowercase(), value.to_owned())
     };
-    Answer { status, headers: lines.map(header).collect(), body: body.to_owned() }
+    HttpResponse { status, headers: lines.map(header).collect(), body: body.to_owned() }
 }
 
 /// A compacted topic that is never cleaned, so that what was superseded can be asked for however long a test takes.
@@ -101,9 +101,9 @@ pub(crate) async fn write(
     partition: i32,
     records: &[Keyed<'_>],
 ) -> i64 {
-    let answer = client.produce(topic, partition, keyed(records, Compression::None)).await;
-    assert_eq!(answer.error_code, 0, "{:?}", answer.error_message);
-    answer.base_offset
+    let response = client.produce(topic, partition, keyed(records, Compression::None)).await;
+    assert_eq!(response.error_code, 0, "{:?}", response.error_message);
+    response.base_offset
 }
 
 pub(crate) async fn key_client(node: &Node) -> KeyClient {
@@ -128,7 +128,7 @@ pub(crate) async fn filled(node: &Node) -> Client {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_key_is_answered_with_its_newest_value_and_where_it_is() {
+async fn a_key_lookup_returns_its_newest_value_and_where_it_is() {
     let dir = tempdir().unwrap();
     let node = start(dir.path()).await;
     let mut client = filled(&node).await;
@@ -187,7 +187,7 @@ async fn what_is_not_there_is_404_with_the_high_watermark_and_a_deleted_key_says
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_past_of_a_key_is_answered_by_offset_time_and_history() {
+async fn the_past_of_a_key_is_found_by_offset_time_and_history() {
     let dir = tempdir().unwrap();
     let node = start(dir.path()).await;
     let _client = filled(&node).await;
@@ -206,12 +206,12 @@ async fn the_past_of_a_key_is_answered_by_offset_time_and_history() {
     }
     assert_eq!(http(&node, "/topics/t/keys/b?at-offset=0", "").await.status, 404);
     assert_eq!(http(&node, "/topics/t/keys/a?at-time=999", "").await.status, 404);
-    let offsets = |answer: &Answer| -> Vec<(i64, Option<String>)> {
-        let answer = answer.json();
+    let offsets = |response: &HttpResponse| -> Vec<(i64, Option<String>)> {
+        let response = response.json();
         let record = |record: &serde_json::Value| {
             (record["offset"].as_i64().unwrap(), record["value"].as_str().map(str::to_owned))
         };
-        answer["records"].as_array().unwrap().iter().map(record).collect()
+        response["records"].as_array().unwrap().iter().map(record).collect()
     };
     let all = http(&node, "/topics/t/keys/a?history", "").await;
     let expected = [(5, None), (3, Some("a3".to_owned())), (0, Some("a0".to_owned()))];
@@ -318,10 +318,10 @@ async fn records_that_were_there_before_the_index_are_entered_in_it() {
     set(&mut client, TOPIC, "t", "jangbu.key.index", "true").await;
     write(&mut client, "t", 0, &[(Some("b"), Some("after"), 1_000)]).await;
     let found = until("the index is built", async || {
-        let answer = http(&node, "/topics/t/keys/a", "").await;
-        let building = answer.status == 503 && answer.header("retry-after") == "1";
-        assert!(building || matches!(answer.status, 200 | 409), "{answer:?}");
-        (answer.status == 200).then_some(answer.body)
+        let response = http(&node, "/topics/t/keys/a", "").await;
+        let building = response.status == 503 && response.header("retry-after") == "1";
+        assert!(building || matches!(response.status, 200 | 409), "{response:?}");
+        (response.status == 200).then_some(response.body)
     })
     .await;
     assert_eq!(found, "before");
@@ -338,8 +338,8 @@ async fn keys_are_still_there_after_a_restart_and_below_the_log_start_they_are_n
     node.shutdown().await;
     let node = start(dir.path()).await;
     let found = until("the partition runs", async || {
-        let answer = http(&node, "/topics/t/keys/b", "").await;
-        (answer.status != 503).then_some(answer)
+        let response = http(&node, "/topics/t/keys/b", "").await;
+        (response.status != 503).then_some(response)
     })
     .await;
     assert_eq!((found.status, &*found.body), (200, "b1"));
@@ -355,8 +355,8 @@ async fn keys_are_still_there_after_a_restart_and_below_the_log_start_they_are_n
     let request = kafka_protocol::messages::DeleteRecordsRequest::default()
         .with_topics(vec![topic])
         .with_timeout_ms(10_000);
-    let answer = client.ask(&request, 2).await;
-    assert_eq!(answer.topics[0].partitions[0].error_code, 0);
+    let response = client.ask(&request, 2).await;
+    assert_eq!(response.topics[0].partitions[0].error_code, 0);
     assert_eq!(http(&node, "/topics/t/keys/b", "").await.status, 404);
     let kept = http(&node, "/topics/t/keys/c%20d?history", "").await.json();
     assert_eq!(kept["records"].as_array().unwrap().len(), 2);

@@ -77,8 +77,8 @@ async fn a_large_record_reaches_a_follower_that_was_away_and_is_served_by_every_
     // First from the replica that caught up, then through each node from the leader.
     for (node, query) in [(2, "?stale-ok"), (0, ""), (1, ""), (2, "")] {
         let found = until("the record", async || {
-            let answer = http(&nodes[node], &format!("/topics/t/keys/k{query}"), "").await;
-            (answer.status == 200).then_some(answer.body)
+            let response = http(&nodes[node], &format!("/topics/t/keys/k{query}"), "").await;
+            (response.status == 200).then_some(response.body)
         });
         assert!(found.await.as_bytes() == large(), "node {node}{query}");
     }

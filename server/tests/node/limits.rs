@@ -43,14 +43,14 @@ async fn frames_that_are_no_requests_close_only_their_connection() {
     for frame in frames {
         let mut bad = Client::connect(&node).await;
         bad.send_bytes(frame).await;
-        assert!(bad.receive_frame().await.is_none(), "{frame:?} was answered");
+        assert!(bad.receive_frame().await.is_none(), "{frame:?} got a response");
         assert!(records(&good.fetch("t", 0, 1, Duration::ZERO).await).is_empty());
     }
     node.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_unknown_version_of_api_versions_is_answered_in_version_0() {
+async fn an_unknown_version_of_api_versions_gets_a_response_in_version_0() {
     let dir = tempdir().unwrap();
     let node = start(dir.path()).await;
     let mut client = Client::connect(&node).await;
@@ -121,13 +121,13 @@ async fn so_many_may_be_connected_to_the_http_port() {
         idle.push(TcpStream::connect(node.http_addr()).await.unwrap());
     }
     assert!(http_get(&node, "/healthz").await.0.contains("200"));
-    assert_eq!(idle[0].read(&mut [0]).await.unwrap(), 0, "the oldest made room");
+    assert_eq!(idle[0].read(&mut [0]).await.unwrap(), 0, "the oldest was evicted");
     drop(idle);
     node.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn shutdown_answers_long_polls() {
+async fn shutdown_responds_to_long_polls() {
     let dir = tempdir().unwrap();
     let node = start(dir.path()).await;
     let mut client = Client::connect(&node).await;
@@ -162,12 +162,12 @@ async fn a_large_request_that_never_comes_keeps_nobody_waiting_for_ever() {
     let node = start_node(small).await.unwrap();
     Client::connect(&node).await.create_topic("t", 1).await;
     let mut bad = Client::connect(&node).await;
-    // Claims all the room there is, and sends nothing more.
+    // Claims all the memory there is, and sends nothing more.
     bad.send_bytes(&(1_u32 << 20).to_be_bytes()).await;
     let large = produce_request("t", 0, batch(&[&"x".repeat(100_000)], NO_SEQUENCE));
     let produce = async || {
-        let answer = ask_hasty(&node, &large, PRODUCE_VERSION).await;
-        assert_eq!(answer.responses[0].partition_responses[0].error_code, 0);
+        let response = ask_hasty(&node, &large, PRODUCE_VERSION).await;
+        assert_eq!(response.responses[0].partition_responses[0].error_code, 0);
     };
     loop {
         // Without the limit neither of the two would ever come.
@@ -185,7 +185,7 @@ async fn a_large_request_that_never_comes_keeps_nobody_waiting_for_ever() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_fetch_that_waits_gives_up_its_room_for_others() {
+async fn a_fetch_that_waits_gives_up_its_memory_for_others() {
     let dir = tempdir().unwrap();
     let small = Config { produce_bytes_max: Some(1 << 20), ..config(dir.path()) };
     let node = start_node(small).await.unwrap();
@@ -207,7 +207,7 @@ async fn a_fetch_that_waits_gives_up_its_room_for_others() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_client_that_has_said_all_is_answered_in_order_or_not_at_all() {
+async fn a_client_that_has_said_all_gets_responses_in_order_or_not_at_all() {
     let dir = tempdir().unwrap();
     let node = start(dir.path()).await;
     let mut client = Client::connect(&node).await;
@@ -251,8 +251,8 @@ async fn a_slow_sender_holds_up_nobody_and_its_request_is_served() {
         slow.send_bytes(&[&frame[begun..], &frame].concat()).await;
         for offset in [before.base_offset + 1, before.base_offset + 2] {
             let (_, response) = slow.receive::<ProduceRequest>(PRODUCE_VERSION).await;
-            let answer = &response.responses[0].partition_responses[0];
-            assert_eq!((answer.error_code, answer.base_offset), (0, offset));
+            let partition = &response.responses[0].partition_responses[0];
+            assert_eq!((partition.error_code, partition.base_offset), (0, offset));
         }
     }
     node.shutdown().await;
@@ -267,7 +267,7 @@ async fn a_connection_over_which_nothing_is_asked_is_closed() {
     let node = start_node(Config { connection_idle_ms: 300, ..config(dir.path()) }).await.unwrap();
     ready(&node).await;
     let wait = fetch_request("t", 0, 1, Duration::from_secs(1));
-    until("an answer: whoever waits for one is not idle", async || {
+    until("a response: whoever waits for one is not idle", async || {
         // On a busy machine it may ask too late.
         let mut client = Client::connect(&node).await;
         client.send(&wait, FETCH_VERSION).await;

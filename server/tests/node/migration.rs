@@ -30,9 +30,9 @@ fn is_passing(code: i16) -> bool {
 async fn join(node: &Node, member: &StrBytes) -> JoinGroupResponse {
     let said = Bytes::from_static(SUBSCRIPTION);
     let request = joining("g", &[("range", said)]).with_member_id(member.clone());
-    until("a join is answered", async || {
-        let answer = Client::connect(node).await.ask(&request, 5).await;
-        (!is_passing(answer.error_code)).then_some(answer)
+    until("a join gets a response", async || {
+        let response = Client::connect(node).await.ask(&request, 5).await;
+        (!is_passing(response.error_code)).then_some(response)
     })
     .await
 }
@@ -47,9 +47,9 @@ async fn sync(node: &Node, member: &StrBytes, generation: i32, given: &'static [
         .with_generation_id(generation)
         .with_member_id(member.clone())
         .with_assignments(vec![given]);
-    let answer = Client::connect(node).await.ask(&request, 3).await;
-    assert_eq!(answer.error_code, 0);
-    answer.assignment
+    let response = Client::connect(node).await.ask(&request, 3).await;
+    assert_eq!(response.error_code, 0);
+    response.assignment
 }
 
 /// Hears that it has to join again, and does; its generation.

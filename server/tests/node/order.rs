@@ -166,9 +166,9 @@ impl Pipeline {
     async fn check(&mut self) {
         while self.acks != 0 && self.acknowledged < self.sent {
             let (_, response) = self.client.receive::<ProduceRequest>(PRODUCE_VERSION).await;
-            let answer = &response.responses[0].partition_responses[0];
+            let partition = &response.responses[0].partition_responses[0];
             let expected = (0, self.acknowledged);
-            assert_eq!((answer.error_code, answer.base_offset), expected, "{}", self.topic);
+            assert_eq!((partition.error_code, partition.base_offset), expected, "{}", self.topic);
             self.acknowledged += 1;
         }
         let stored = until("the log can be read", async || {
@@ -186,8 +186,8 @@ async fn fails_to_confirm(node: &Node, name: &str) {
     let asked = list_offsets_request::ListOffsetsTopic::default().with_name(topic_name(name));
     let request =
         ListOffsetsRequest::default().with_topics(vec![asked.with_partitions(vec![latest])]);
-    let answer = Client::connect(node).await.ask(&request, 7).await;
-    assert_ne!(answer.topics[0].partitions[0].error_code, 0);
+    let response = Client::connect(node).await.ask(&request, 7).await;
+    assert_ne!(response.topics[0].partitions[0].error_code, 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]

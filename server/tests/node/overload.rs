@@ -17,7 +17,7 @@ const PRODUCERS: i32 = 8;
 const REQUESTS: i64 = 20;
 const MIB: f64 = 1_048_576.0;
 
-/// Sends everything before it looks at the first answer; the base offsets answered.
+/// Sends everything before it looks at the first response; the base offsets returned.
 async fn flood(mut client: Client, partition: i32) -> Vec<i64> {
     let value = "x".repeat(900_000);
     let request = produce_request("t", partition, batch(&[&value], NO_SEQUENCE));
@@ -27,9 +27,9 @@ async fn flood(mut client: Client, partition: i32) -> Vec<i64> {
     let mut offsets = Vec::new();
     for _ in 0..REQUESTS {
         let (_, response) = client.receive::<ProduceRequest>(PRODUCE_VERSION).await;
-        let answer = &response.responses[0].partition_responses[0];
-        assert_eq!(answer.error_code, 0, "{:?}", answer.error_message);
-        offsets.push(answer.base_offset);
+        let produced = &response.responses[0].partition_responses[0];
+        assert_eq!(produced.error_code, 0, "{:?}", produced.error_message);
+        offsets.push(produced.base_offset);
     }
     offsets
 }
@@ -41,7 +41,7 @@ async fn watch(node: &Node, done: &AtomicBool) -> usize {
         let now = samples(node).await;
         let requests = now["jangbu_request_bytes"];
         assert!(requests <= now["jangbu_request_limit_bytes"], "requests: {requests}");
-        // Room is given as long as there is any, so one command may go beyond.
+        // Memory is given as long as there is any, so one command may go beyond.
         let queue = now["jangbu_engine_queue_bytes"];
         assert!(queue <= now["jangbu_engine_queue_limit_bytes"] + MIB, "queue: {queue}");
         // A write group of 4 MiB may come on top, and the last blocks of the arenas.
@@ -78,7 +78,7 @@ async fn more_than_it_can_take_slows_producers_and_nothing_else() {
     done.store(true, Ordering::Release);
     assert!(watching.await.unwrap() > 0, "looked at least once");
     let after = samples(&node).await;
-    assert!(after["jangbu_requests_throttled_total"] > 0.0, "4 MiB of room for 144 MB at once");
+    assert!(after["jangbu_requests_throttled_total"] > 0.0, "4 MiB of memory for 144 MB at once");
     assert!(after["jangbu_requests_throttled_seconds_total"] > 0.0);
     Arc::into_inner(node).expect("nobody else has it").shutdown().await;
 }

@@ -1,4 +1,4 @@
-//! What producing answers: offsets, duplicates, order, and one bad batch among good ones.
+//! What producing returns: offsets, duplicates, order, and one bad batch among good ones.
 
 #[path = "order.rs"]
 mod order;
@@ -32,7 +32,7 @@ async fn offsets_count_records_and_leave_no_gap() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn without_a_time_limit_the_answer_waits_until_the_batch_is_durable() {
+async fn without_a_time_limit_the_response_waits_until_the_batch_is_durable() {
     let dir = tempdir().unwrap();
     let node = start(dir.path()).await;
     let mut client = Client::connect(&node).await;
@@ -40,15 +40,19 @@ async fn without_a_time_limit_the_answer_waits_until_the_batch_is_durable() {
     for (offset, (acks, timeout)) in (0..).zip([(1, 1), (1, 0), (-1, 0), (-1, -1)]) {
         let request = produce_request("t", 0, batch(&["x"], NO_SEQUENCE));
         let request = request.with_acks(acks).with_timeout_ms(timeout);
-        let answer = client.ask(&request, PRODUCE_VERSION).await;
-        let answer = &answer.responses[0].partition_responses[0];
-        assert_eq!((answer.error_code, answer.base_offset), (0, offset), "{acks}, {timeout} ms");
+        let response = client.ask(&request, PRODUCE_VERSION).await;
+        let response = &response.responses[0].partition_responses[0];
+        assert_eq!(
+            (response.error_code, response.base_offset),
+            (0, offset),
+            "{acks}, {timeout} ms"
+        );
     }
     node.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn pipelined_requests_are_appended_and_answered_in_order() {
+async fn pipelined_requests_are_appended_and_acknowledged_in_order() {
     let dir = tempdir().unwrap();
     let node = start(dir.path()).await;
     let mut client = Client::connect(&node).await;
@@ -58,14 +62,14 @@ async fn pipelined_requests_are_appended_and_answered_in_order() {
     for (offset, id) in sent.into_iter().enumerate() {
         let (received, response) = client.receive::<ProduceRequest>(PRODUCE_VERSION).await;
         assert_eq!(received, id);
-        let answered = response.responses[0].partition_responses[0].base_offset;
-        assert_eq!(answered, i64::try_from(offset).unwrap());
+        let base_offset = response.responses[0].partition_responses[0].base_offset;
+        assert_eq!(base_offset, i64::try_from(offset).unwrap());
     }
     node.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_batch_sent_again_is_answered_with_its_first_offset() {
+async fn a_batch_sent_again_gets_its_first_offset() {
     let dir = tempdir().unwrap();
     let node = start(dir.path()).await;
     let mut client = Client::connect(&node).await;
@@ -94,8 +98,8 @@ async fn a_batch_sent_again_while_it_is_in_flight_is_appended_once() {
     client.send_burst(&produce_request("t", 0, once), PRODUCE_VERSION, 20).await;
     for _ in 0..20 {
         let (_, response) = client.receive::<ProduceRequest>(PRODUCE_VERSION).await;
-        let answer = &response.responses[0].partition_responses[0];
-        assert_eq!((answer.error_code, answer.base_offset), (0, 0));
+        let partition = &response.responses[0].partition_responses[0];
+        assert_eq!((partition.error_code, partition.base_offset), (0, 0));
     }
     let next = batch(&["y"], Sequence { producer_id: 7, first: 1 });
     assert_eq!(client.produce("t", 0, next).await.base_offset, 1);
@@ -160,14 +164,14 @@ async fn a_partition_that_a_request_names_twice_stores_neither_batch() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nothing_is_answered_to_acks_0_and_the_records_are_there() {
+async fn acks_0_gets_no_response_and_the_records_are_there() {
     let dir = tempdir().unwrap();
     let node = start(dir.path()).await;
     let mut client = Client::connect(&node).await;
     client.create_topic("t", 1).await;
     let request = produce_request("t", 0, batch(&["a"], NO_SEQUENCE)).with_acks(0);
     client.send(&request, PRODUCE_VERSION).await;
-    // The next answer belongs to the next request: its correlation id is checked.
+    // The next response belongs to the next request: its correlation id is checked.
     assert_eq!(client.produce("t", 0, batch(&["b"], NO_SEQUENCE)).await.base_offset, 1);
     let refused = produce_request("none", 0, batch(&["c"], NO_SEQUENCE)).with_acks(0);
     client.send(&refused, PRODUCE_VERSION).await;
@@ -185,8 +189,8 @@ async fn an_idempotent_producer_continues_its_sequence_in_a_recreated_topic() {
         client.create_topic("t", 1).await;
         let next = batch(&["x", "y"], Sequence { producer_id: 1 << 40, first });
         for _sent_twice in 0..2 {
-            let answer = client.produce("t", 0, next.clone()).await;
-            assert_eq!((answer.error_code, answer.base_offset), (0, 0), "sequence {first}");
+            let response = client.produce("t", 0, next.clone()).await;
+            assert_eq!((response.error_code, response.base_offset), (0, 0), "sequence {first}");
         }
         client.delete_topic("t").await;
         client.create_topic("t", 1).await;

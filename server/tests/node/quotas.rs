@@ -1,4 +1,4 @@
-//! Client quotas: they are kept, told, and held to by rests that answers announce.
+//! Client quotas: they are kept, told, and held to by rests that responses announce.
 
 use std::time::{Duration, Instant};
 
@@ -179,7 +179,7 @@ async fn a_consumer_beyond_its_quota_gets_its_records_and_is_told_to_rest() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn time_is_counted_against_the_quota_of_requests_and_answers_tell_the_rest() {
+async fn time_is_counted_against_the_quota_of_requests_and_responses_tell_the_rest() {
     let dir = tempdir().unwrap();
     let node = start(dir.path()).await;
     let mut client = Client::connect(&node).await;

@@ -19,7 +19,7 @@ const OFFSET_OUT_OF_RANGE: i16 = 1;
 const FENCED_LEADER_EPOCH: i16 = 74;
 const UNKNOWN_LEADER_EPOCH: i16 = 75;
 
-/// What a node answers a consumer of a rack that wants the records from `offset` on.
+/// A node's response to a consumer of a rack that wants the records from `offset` on.
 async fn fetch(node: &Node, rack: &str, offset: i64, epoch: i32) -> FetchResponse {
     let mut request = fetch_request("near", offset, 1, Duration::from_millis(100))
         .with_rack_id(StrBytes::from_string(rack.to_owned()));
@@ -27,8 +27,8 @@ async fn fetch(node: &Node, rack: &str, offset: i64, epoch: i32) -> FetchRespons
     Client::connect(node).await.ask(&request, FETCH_VERSION).await
 }
 
-fn partition(answer: &FetchResponse) -> &PartitionData {
-    &answer.responses[0].partitions[0]
+fn partition(response: &FetchResponse) -> &PartitionData {
+    &response.responses[0].partitions[0]
 }
 
 fn rack(id: i32) -> String {

@@ -34,28 +34,28 @@ const ELECTION_NOT_NEEDED: i16 = 84;
 const NO_REASSIGNMENT_IN_PROGRESS: i16 = 85;
 const LATEST: i64 = -1;
 
-/// Asks again and again until the answer is one that was waited for.
+/// Asks again and again until the response is one that was waited for.
 pub(crate) async fn until<T>(what: &str, mut ask: impl AsyncFnMut() -> Option<T>) -> T {
     let asking = async {
         loop {
-            if let Some(answer) = ask().await {
-                return answer;
+            if let Some(response) = ask().await {
+                return response;
             }
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };
     match tokio::time::timeout(PATIENCE, asking).await {
-        Ok(answer) => answer,
+        Ok(response) => response,
         Err(_) => panic!("not in time: {what}"),
     }
 }
 
-/// Creates a topic with these replicas, or as many as by default, and answers its error code and number of replicas.
+/// Creates a topic with these replicas, or as many as by default, and returns its error code and number of replicas.
 pub(crate) async fn create(node: &Node, topic: CreatableTopic) -> (i16, i16) {
     let mut client = Client::connect(node).await;
     let request = CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(10_000);
-    let answer = client.ask(&request, 7).await;
-    (answer.topics[0].error_code, answer.topics[0].replication_factor)
+    let response = client.ask(&request, 7).await;
+    (response.topics[0].error_code, response.topics[0].replication_factor)
 }
 
 pub(crate) fn topic(name: &str, partitions: i32, replication_factor: i16) -> CreatableTopic {
@@ -102,8 +102,8 @@ pub(crate) async fn produce(nodes: &[Node], topic: &str, value: &str) -> i64 {
     until("an acknowledgement", async || {
         let leader = leader(&nodes[0], topic, 0, &ids).await;
         let mut client = Client::connect(by_id(nodes, leader)).await;
-        let answer = client.produce(topic, 0, batch(&[value], NO_SEQUENCE)).await;
-        (answer.error_code == 0).then_some(answer.base_offset)
+        let response = client.produce(topic, 0, batch(&[value], NO_SEQUENCE)).await;
+        (response.error_code == 0).then_some(response.base_offset)
     })
     .await
 }
@@ -114,9 +114,9 @@ pub(crate) async fn values(nodes: &[Node], topic: &str) -> Vec<String> {
     until("records", async || {
         let leader = leader(&nodes[0], topic, 0, &ids).await;
         let mut client = Client::connect(by_id(nodes, leader)).await;
-        let answer = client.fetch(topic, 0, 1, Duration::from_millis(100)).await;
-        let read = answer.responses[0].partitions[0].error_code == 0;
-        read.then(|| records(&answer).into_iter().map(|(_, value)| value).collect())
+        let response = client.fetch(topic, 0, 1, Duration::from_millis(100)).await;
+        let read = response.responses[0].partitions[0].error_code == 0;
+        read.then(|| records(&response).into_iter().map(|(_, value)| value).collect())
     })
     .await
 }
@@ -124,8 +124,8 @@ pub(crate) async fn values(nodes: &[Node], topic: &str) -> Vec<String> {
 /// The partitions that have a log on a node.
 async fn stored(node: &Node) -> usize {
     let mut client = Client::connect(node).await;
-    let answer = client.ask(&DescribeLogDirsRequest::default().with_topics(None), 4).await;
-    answer.results[0].topics.iter().map(|topic| topic.partitions.len()).sum()
+    let response = client.ask(&DescribeLogDirsRequest::default().with_topics(None), 4).await;
+    response.results[0].topics.iter().map(|topic| topic.partitions.len()).sum()
 }
 
 pub(crate) async fn reassign(node: &Node, topic: &str, replicas: Option<&[i32]>) -> i16 {
@@ -134,16 +134,16 @@ pub(crate) async fn reassign(node: &Node, topic: &str, replicas: Option<&[i32]>)
     let topic =
         ReassignableTopic::default().with_name(topic_name(topic)).with_partitions(vec![partition]);
     let request = AlterPartitionReassignmentsRequest::default().with_topics(vec![topic]);
-    let answer = Client::connect(node).await.ask(&request.with_timeout_ms(10_000), 1).await;
-    assert_eq!(answer.error_code, 0);
-    answer.responses[0].partitions[0].error_code
+    let response = Client::connect(node).await.ask(&request.with_timeout_ms(10_000), 1).await;
+    assert_eq!(response.error_code, 0);
+    response.responses[0].partitions[0].error_code
 }
 
 /// How many partitions are moving.
 pub(crate) async fn moving(node: &Node) -> usize {
     let request = ListPartitionReassignmentsRequest::default().with_topics(None);
-    let answer = Client::connect(node).await.ask(&request, 0).await;
-    answer.topics.iter().map(|topic| topic.partitions.len()).sum()
+    let response = Client::connect(node).await.ask(&request, 0).await;
+    response.topics.iter().map(|topic| topic.partitions.len()).sum()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -180,24 +180,24 @@ async fn only_the_leader_takes_and_gives_records_and_others_name_it() {
         leader(node, "led", 0, &[led]).await;
         let mut client = Client::connect(node).await;
         let request = super::harness::produce_request("led", 0, batch(&["two"], NO_SEQUENCE));
-        let answer = client.ask(&request, 10).await;
-        let refused = &answer.responses[0].partition_responses[0];
+        let response = client.ask(&request, 10).await;
+        let refused = &response.responses[0].partition_responses[0];
         assert_eq!(refused.error_code, NOT_LEADER_OR_FOLLOWER);
         assert_eq!(refused.current_leader.leader_id, led);
         assert_eq!(
-            answer.node_endpoints[0].port,
+            response.node_endpoints[0].port,
             i32::from(by_id(&nodes, led).kafka_addr().port())
         );
-        let answer = client.fetch("led", 0, 1, Duration::ZERO).await;
-        let refused = &answer.responses[0].partitions[0];
+        let response = client.fetch("led", 0, 1, Duration::ZERO).await;
+        let refused = &response.responses[0].partitions[0];
         assert_eq!(refused.error_code, NOT_LEADER_OR_FOLLOWER);
         assert_eq!(refused.current_leader.leader_id, led);
         let latest = ListOffsetsPartition::default().with_timestamp(LATEST);
         let latest =
             ListOffsetsTopic::default().with_name(topic_name("led")).with_partitions(vec![latest]);
         let request = ListOffsetsRequest::default().with_topics(vec![latest]);
-        let answer = client.ask(&request, 7).await;
-        assert_eq!(answer.topics[0].partitions[0].error_code, NOT_LEADER_OR_FOLLOWER);
+        let response = client.ask(&request, 7).await;
+        assert_eq!(response.topics[0].partitions[0].error_code, NOT_LEADER_OR_FOLLOWER);
     }
     assert_eq!(values(&nodes, "led").await, ["one"]);
     stop_all(nodes).await;
@@ -256,8 +256,8 @@ async fn a_partition_without_a_majority_acknowledges_nothing_and_goes_on_with_on
     let refused = until("too few replicas", async || {
         let led = leader(&nodes[0], "all", 0, &[1, 2]).await;
         let mut client = Client::connect(by_id(&nodes, led)).await;
-        let answer = client.produce("all", 0, batch(&["two"], NO_SEQUENCE)).await;
-        Some(answer.error_code).filter(|code| *code != NOT_LEADER_OR_FOLLOWER)
+        let response = client.produce("all", 0, batch(&["two"], NO_SEQUENCE)).await;
+        Some(response.error_code).filter(|code| *code != NOT_LEADER_OR_FOLLOWER)
     })
     .await;
     assert_eq!(refused, NOT_ENOUGH_REPLICAS);
@@ -289,8 +289,8 @@ async fn the_preferred_replica_leads_when_it_is_asked_for() {
         .with_timeout_ms(5_000);
     until("the preferred replica leads", async || {
         // Of whatever node it is asked.
-        let answer = Client::connect(&nodes[0]).await.ask(&request, 2).await;
-        let code = answer.replica_election_results[0].partition_result[0].error_code;
+        let response = Client::connect(&nodes[0]).await.ask(&request, 2).await;
+        let code = response.replica_election_results[0].partition_result[0].error_code;
         (code == 0 || code == ELECTION_NOT_NEEDED).then_some(())
     })
     .await;
@@ -319,8 +319,8 @@ async fn whoever_asks_for_an_election_that_is_held_already_is_told_that_it_was()
     }
     let request = ElectLeadersRequest::default().with_topic_partitions(None).with_timeout_ms(5_000);
     let asking = nodes.iter().cycle().take(9).map(|node| async {
-        let answer = Client::connect(node).await.ask(&request, 2).await;
-        let results = answer.replica_election_results.into_iter();
+        let response = Client::connect(node).await.ask(&request, 2).await;
+        let results = response.replica_election_results.into_iter();
         results.flat_map(|topic| topic.partition_result).map(|p| p.error_code).collect()
     });
     // Where no election was needed, nothing is told of the partition.
@@ -334,7 +334,7 @@ async fn whoever_asks_for_an_election_that_is_held_already_is_told_that_it_was()
 #[tokio::test(flavor = "multi_thread")]
 async fn a_preferred_replica_that_steps_back_is_not_made_the_leader() {
     let plan = Plan::new();
-    // The disk of the first has never room.
+    // The disk of the first never has free space.
     let short = Config { disk_reserve_bytes: Some(1 << 60), ..plan.config(1) };
     let starting = [start(short), plan.start(2), plan.start(3)];
     let mut nodes = Vec::new();
@@ -352,8 +352,8 @@ async fn a_preferred_replica_that_steps_back_is_not_made_the_leader() {
     let request = ElectLeadersRequest::default()
         .with_topic_partitions(Some(vec![named]))
         .with_timeout_ms(500);
-    let answer = Client::connect(&nodes[1]).await.ask(&request, 2).await;
-    let code = answer.replica_election_results[0].partition_result[0].error_code;
+    let response = Client::connect(&nodes[1]).await.ask(&request, 2).await;
+    let code = response.replica_election_results[0].partition_result[0].error_code;
     assert_eq!(code, PREFERRED_LEADER_NOT_AVAILABLE);
     leader(&nodes[1], "short", 0, &[2, 3]).await;
     stop_all(nodes).await;

@@ -36,7 +36,7 @@ async fn records_offsets_and_topic_ids_survive() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_batch_sent_again_after_a_restart_is_answered_with_its_first_offset() {
+async fn a_batch_sent_again_after_a_restart_gets_its_first_offset() {
     let dir = tempdir().unwrap();
     let node = start(dir.path()).await;
     let mut client = Client::connect(&node).await;

@@ -173,8 +173,8 @@ async fn old_records_expire_and_a_topic_without_deletion_keeps_them() {
     create_with(&mut client, "young", &[("retention.ms", "9000000000000000")]).await;
     create_with(&mut client, "old", &[("retention.ms", "1")]).await;
     for topic in ["kept", "young", "old"] {
-        let answer = client.produce(topic, 0, batch(&["a", "b", "c"], NO_SEQUENCE)).await;
-        assert_eq!(answer.error_code, 0);
+        let response = client.produce(topic, 0, batch(&["a", "b", "c"], NO_SEQUENCE)).await;
+        assert_eq!(response.error_code, 0);
     }
     assert_eq!(until_moved(&mut client, "old").await, 3, "all of it, as Kafka does");
     assert_eq!(earliest(&mut client, "kept").await, 0);

@@ -301,9 +301,9 @@ async fn a_record_that_ends_its_session_takes_none_of_other_partitions_to_the_li
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn idle_groups_beyond_the_limit_of_open_partitions_leave_room_and_still_get_records() {
+async fn idle_groups_beyond_the_limit_of_open_partitions_are_closed_and_still_get_records() {
     let dir = tempdir().unwrap();
-    // Room for 1,024 pairs of group and partition.
+    // Capacity for 1,024 pairs of group and partition.
     let config = Config { memory: Some(32 << 20), ..config(dir.path()) };
     let nodes = vec![started(forming::start(config)).await];
     let mut client = Client::connect(&nodes[0]).await;

@@ -32,27 +32,27 @@ async fn started(dir: &std::path::Path, configs: &[(&str, &str)]) -> (Node, Clie
     (node, client)
 }
 
-/// Offset and timestamp that ListOffsets answers.
+/// Offset and timestamp that ListOffsets returns.
 async fn find(client: &mut Client, timestamp: i64) -> (i64, i64) {
     let partition = ListOffsetsPartition::default().with_timestamp(timestamp);
     let topic =
         ListOffsetsTopic::default().with_name(topic_name("t")).with_partitions(vec![partition]);
     let request = ListOffsetsRequest::default().with_topics(vec![topic]);
-    let answer = &client.ask(&request, 9).await.topics[0].partitions[0];
-    assert_eq!(answer.error_code, 0);
-    (answer.offset, answer.timestamp)
+    let response = &client.ask(&request, 9).await.topics[0].partitions[0];
+    assert_eq!(response.error_code, 0);
+    (response.offset, response.timestamp)
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_brokers_time_is_stamped_answered_and_found() {
+async fn the_brokers_time_is_stamped_returned_and_found() {
     let dir = tempdir().unwrap();
     let (node, mut client) = started(dir.path(), &[LOG_APPEND_TIME]).await;
     let before = now_ms();
     for (base, compression) in [(0, Compression::None), (2, Compression::Gzip)] {
         let batch = timed_batch(&[(5, "a"), (7, "b")], NO_SEQUENCE, compression);
-        let answer = client.produce("t", 0, batch).await;
-        assert_eq!((answer.error_code, answer.base_offset), (0, base));
-        let stamped = answer.log_append_time_ms;
+        let response = client.produce("t", 0, batch).await;
+        assert_eq!((response.error_code, response.base_offset), (0, base));
+        let stamped = response.log_append_time_ms;
         assert!((before..=now_ms()).contains(&stamped), "{stamped}");
         let fetched = client.fetch("t", base, 1, Duration::ZERO).await;
         for record in decoded(record_bytes(&fetched)) {
@@ -103,18 +103,20 @@ async fn records_out_of_the_bounds_are_named_and_the_batch_is_refused() {
     for compression in [Compression::None, Compression::Zstd] {
         let records =
             [(now, "good"), (now - 600_000, "old"), (now + 600_000, "new"), (now, "good")];
-        let answer = client.produce("t", 0, timed_batch(&records, NO_SEQUENCE, compression)).await;
-        assert_eq!(answer.error_code, ResponseError::InvalidTimestamp.code());
-        let named: Vec<i32> = answer.record_errors.iter().map(|error| error.batch_index).collect();
+        let response =
+            client.produce("t", 0, timed_batch(&records, NO_SEQUENCE, compression)).await;
+        assert_eq!(response.error_code, ResponseError::InvalidTimestamp.code());
+        let named: Vec<i32> =
+            response.record_errors.iter().map(|error| error.batch_index).collect();
         assert_eq!(named, [1, 2], "{compression:?}");
-        let text = answer.record_errors[0].batch_index_error_message.clone().unwrap();
+        let text = response.record_errors[0].batch_index_error_message.clone().unwrap();
         let begin =
             format!("Timestamp {} of message with offset 1 is out of range.", now - 600_000);
         assert!(text.starts_with(&begin), "{text}");
         // Only the record in the middle is too old: the header does not show it.
         let middle = [(now, "good"), (now - 600_000, "old"), (now, "good")];
-        let answer = client.produce("t", 0, timed_batch(&middle, NO_SEQUENCE, compression)).await;
-        assert_eq!(answer.error_code, ResponseError::InvalidTimestamp.code());
+        let response = client.produce("t", 0, timed_batch(&middle, NO_SEQUENCE, compression)).await;
+        assert_eq!(response.error_code, ResponseError::InvalidTimestamp.code());
         // -1 stands for no timestamp.
         let none = timed_batch(&[(now, "a"), (-1, "b")], NO_SEQUENCE, compression);
         assert_eq!(client.produce("t", 0, none).await.error_code, 0);

@@ -76,9 +76,9 @@ async fn started() -> (TempDir, Node, Client) {
 
 /// Produces a batch, and returns it as it is stored.
 async fn stored(client: &mut Client, topic: &str, sent: Bytes) -> (Header, Bytes) {
-    let answer = client.produce(topic, 0, sent).await;
-    assert_eq!(answer.error_code, 0, "{:?}", answer.error_message);
-    let bytes = record_bytes(&client.fetch(topic, answer.base_offset, 1, Duration::ZERO).await);
+    let response = client.produce(topic, 0, sent).await;
+    assert_eq!(response.error_code, 0, "{:?}", response.error_message);
+    let bytes = record_bytes(&client.fetch(topic, response.base_offset, 1, Duration::ZERO).await);
     (batch::verify(&bytes).unwrap(), bytes)
 }
 

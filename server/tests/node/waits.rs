@@ -142,7 +142,7 @@ async fn fill_write_queue(nodes: &[Node], load: &Arc<Load>) -> Producer {
     bulk
 }
 
-/// Node 3 stops, which changes leaders and leaves too few in-sync replicas. It returns with a full disk, and then with room.
+/// Node 3 stops, which changes leaders and leaves too few in-sync replicas. It returns with a full disk, and then with free space.
 async fn lose_third_node(plan: &Plan, nodes: &mut Vec<Node>, load: &Load) {
     stop_third(nodes, load).await;
     leader(&nodes[0], MAIN.name, MAIN.replicas.len() - 1, &[1, 2]).await;

@@ -25,8 +25,8 @@ const ADDRESS_BYTES_MAX: usize = 300;
 const RELAY_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Cluster {
-    /// Answers a node that wants to join: with its place if this node leads the metadata group, else with who may.
-    pub(super) async fn answer_join(
+    /// Responds to a node that wants to join: with its place if this node leads the metadata group, else with who may.
+    pub(super) async fn handle_join(
         self: Arc<Self>,
         from: i32,
         join: Join,

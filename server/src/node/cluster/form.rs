@@ -5,7 +5,7 @@
 //!   draws the cluster's id, stores it
 //!   are you there, empty, with this list?  -->  yes
 //!            (until all say so)
-//!   you belong to this cluster             -->  stores it, answers, starts the metadata group
+//!   you belong to this cluster             -->  stores it, responds, starts the metadata group
 //!            (until all have stored it)
 //!   stores it, starts the metadata group and initializes it
 //! ```
@@ -27,13 +27,13 @@ use jangbu_replication::peer::{self, Request, Response};
 
 /// Between two rounds of asking.
 const PAUSE: Duration = Duration::from_millis(300);
-/// How long one node may take to answer.
-const ANSWER_MAX: Duration = Duration::from_secs(6);
+/// How long one node may take to respond.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(6);
 
 /// What a round of asking came to.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Round {
-    /// Nodes that do not answer.
+    /// Nodes that do not respond.
     missing: BTreeMap<i32, String>,
     /// What is wrong with those that do.
     problems: Vec<String>,
@@ -141,16 +141,17 @@ impl Cluster {
             let Some(address) = nodes.get(&id).cloned() else { continue };
             let (peers, form) = (self.peers.clone(), form.clone());
             asking.spawn(platform::task(async move {
-                let answer = peers.ask(&address, Request::Form(form), ANSWER_MAX).await;
-                (id, address, answer)
+                let response = peers.ask(&address, Request::Form(form), RESPONSE_TIMEOUT).await;
+                (id, address, response)
             }));
         }
         let mut round = Round::default();
-        for (id, address, answer) in asking.join_all().await {
-            match answer {
-                Ok(Response::Formed(answer)) => {
-                    round.has_cluster |= !answer.cluster_id.is_empty() && answer.cluster_id != own;
-                    let objection = objection(&listed, given, own, &answer);
+        for (id, address, response) in asking.join_all().await {
+            match response {
+                Ok(Response::Formed(response)) => {
+                    round.has_cluster |=
+                        !response.cluster_id.is_empty() && response.cluster_id != own;
+                    let objection = objection(&listed, given, own, &response);
                     round
                         .problems
                         .extend(objection.map(|why| format!("node {id} ({address}){why}")));
@@ -170,8 +171,8 @@ impl Cluster {
         round
     }
 
-    /// Answers whoever forms the cluster, or only asks how it stands.
-    pub(super) async fn answer_form(
+    /// Responds to whoever forms the cluster, or only asks how it stands.
+    pub(super) async fn handle_form(
         self: Arc<Self>,
         from: i32,
         form: Form,
@@ -218,23 +219,23 @@ impl Cluster {
     }
 }
 
-/// What is wrong with an answer, to follow the node's name. `given` is the cluster it was to become a part of, `own` the
+/// What is wrong with a response, to follow the node's name. `given` is the cluster it was to become a part of, `own` the
 /// one that this node forms.
-fn objection(listed: &[i32], given: &str, own: &str, answer: &Formed) -> Option<String> {
-    if answer.nodes.is_empty() && answer.cluster_id.is_empty() {
+fn objection(listed: &[i32], given: &str, own: &str, response: &Formed) -> Option<String> {
+    if response.nodes.is_empty() && response.cluster_id.is_empty() {
         return Some(": it was started without --cluster".to_owned());
     }
-    if !answer.cluster_id.is_empty() && answer.cluster_id != own {
-        return Some(format!(": it already belongs to cluster {}", answer.cluster_id));
+    if !response.cluster_id.is_empty() && response.cluster_id != own {
+        return Some(format!(": it already belongs to cluster {}", response.cluster_id));
     }
-    if answer.nodes != listed {
+    if response.nodes != listed {
         return Some(format!(
             ": it was started with a different --cluster (nodes {:?} instead of {listed:?}); \
              use the same list on all nodes",
-            answer.nodes
+            response.nodes
         ));
     }
-    (!given.is_empty() && answer.cluster_id != given).then(|| " to join the cluster".to_owned())
+    (!given.is_empty() && response.cluster_id != given).then(|| " to join the cluster".to_owned())
 }
 
 #[cfg(test)]
@@ -242,27 +243,27 @@ mod tests {
     use super::*;
     use crate::node::cluster::{Directory, Own};
 
-    fn answer(nodes: &[i32], cluster_id: &str) -> Formed {
+    fn formed(nodes: &[i32], cluster_id: &str) -> Formed {
         Formed { nodes: nodes.to_vec(), cluster_id: cluster_id.to_owned(), renews: true }
     }
 
     #[test]
     fn only_empty_nodes_with_the_same_list_form_a_cluster() {
         let listed = [1, 2, 3];
-        let asked = |answer: &Formed| objection(&listed, "", "new", answer);
-        assert_eq!(asked(&answer(&listed, "")), None);
-        assert_eq!(asked(&answer(&listed, "new")), None, "it had stored it when this node stopped");
-        assert!(asked(&answer(&[1, 2, 4], "")).unwrap().contains("[1, 2, 4] instead of [1, 2, 3]"));
-        assert!(asked(&answer(&listed, "old")).unwrap().contains("cluster old"));
-        assert!(asked(&answer(&[], "")).unwrap().contains("without --cluster"));
+        let asked = |response: &Formed| objection(&listed, "", "new", response);
+        assert_eq!(asked(&formed(&listed, "")), None);
+        assert_eq!(asked(&formed(&listed, "new")), None, "it had stored it when this node stopped");
+        assert!(asked(&formed(&[1, 2, 4], "")).unwrap().contains("[1, 2, 4] instead of [1, 2, 3]"));
+        assert!(asked(&formed(&listed, "old")).unwrap().contains("cluster old"));
+        assert!(asked(&formed(&[], "")).unwrap().contains("without --cluster"));
     }
 
     #[test]
     fn a_cluster_is_formed_only_when_everybody_has_stored_its_id() {
         let listed = [1, 2, 3];
-        let told = |answer: &Formed| objection(&listed, "new", "new", answer);
-        assert_eq!(told(&answer(&listed, "new")), None);
-        assert!(told(&answer(&listed, "")).is_some());
+        let told = |response: &Formed| objection(&listed, "new", "new", response);
+        assert_eq!(told(&formed(&listed, "new")), None);
+        assert!(told(&formed(&listed, "")).is_some());
     }
 
     #[test]
@@ -311,19 +312,19 @@ mod tests {
         let all = [1, 2, 3, 4];
         with_voter(dir.path(), |voter| {
             let told = |from, form: &Form| voter.be_formed(from, form).unwrap();
-            assert_eq!(told(1, &form(&all, "")), answer(&all, ""), "it was only asked");
-            assert_eq!(told(3, &form(&all, "x")), answer(&all, ""), "not by the first");
-            assert_eq!(told(1, &form(&[1, 2, 3], "x")), answer(&all, ""), "another list");
+            assert_eq!(told(1, &form(&all, "")), formed(&all, ""), "it was only asked");
+            assert_eq!(told(3, &form(&all, "x")), formed(&all, ""), "not by the first");
+            assert_eq!(told(1, &form(&[1, 2, 3], "x")), formed(&all, ""), "another list");
             assert!(voter.formed.borrow().is_none());
-            assert_eq!(told(1, &form(&all, "x")), answer(&all, "x"));
+            assert_eq!(told(1, &form(&all, "x")), formed(&all, "x"));
             let standing = voter.formed.borrow().clone().unwrap();
             assert_eq!((standing.node, standing.voters), (2, Vec::new()));
         })
         .await;
         with_voter(dir.path(), |voter| {
             let told = |from, form: &Form| voter.be_formed(from, form).unwrap();
-            assert_eq!(told(1, &form(&all, "y")), answer(&all, "x"), "also after a restart");
-            assert_eq!(told(1, &form(&all, "")), answer(&all, "x"));
+            assert_eq!(told(1, &form(&all, "y")), formed(&all, "x"), "also after a restart");
+            assert_eq!(told(1, &form(&all, "")), formed(&all, "x"));
             assert_eq!(voter.peers.identity().cluster_id, "x");
         })
         .await;

@@ -110,7 +110,7 @@ impl Healing {
     }
 
     fn say(&mut self, lost: BTreeSet<i32>, plan: &HealingPlan) {
-        let said = (lost, plan.without_majority, plan.without_room);
+        let said = (lost, plan.without_majority, plan.without_target);
         if said == self.said {
             return;
         }
@@ -122,9 +122,9 @@ impl Healing {
                 "broker has been dead for {after:?}; re-replicating its replicas to other brokers"
             );
         }
-        if plan.without_room > 0 && plan.without_room != self.said.2 {
+        if plan.without_target > 0 && plan.without_target != self.said.2 {
             jangbu_log::warn!(
-                partitions = plan.without_room,
+                partitions = plan.without_target,
                 "cannot re-replicate lost replicas because no live broker is \
                  available; start the dead brokers {lost:?} or add a node"
             );

@@ -1,6 +1,6 @@
 //! Joining a cluster that exists: a node asks for a place, and the leader of the metadata group registers it.
 //!
-//! Asking again, since an answer was lost or the node stopped before it had stored it, gets the same id: the directory
+//! Asking again, since a response was lost or the node stopped before it had stored it, gets the same id: the directory
 //! says who asks.
 //!
 //! Not here: the response (`admit.rs`).
@@ -22,8 +22,8 @@ use jangbu_replication::peer::{self, NO_NODE, Request, Response};
 
 /// Between two rounds of asking.
 const PAUSE: Duration = Duration::from_millis(500);
-/// How long one node may take to answer; it may have to wait for an election.
-const ANSWER_MAX: Duration = Duration::from_secs(15);
+/// How long one node may take to respond; it may have to wait for an election.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(15);
 /// The ID in the request of a node that wants one assigned.
 pub(super) const ASSIGN: i32 = 0;
 /// Addresses that are asked.
@@ -122,8 +122,8 @@ impl Cluster {
     }
 
     async fn ask_to_join(&self, address: &str, join: Join) -> Result<Asked, (Rank, String)> {
-        let answer = self.peers.ask(address, Request::Join(join), ANSWER_MAX).await;
-        let mut joined = match answer.map_err(reason)? {
+        let response = self.peers.ask(address, Request::Join(join), RESPONSE_TIMEOUT).await;
+        let mut joined = match response.map_err(reason)? {
             Response::Joined(joined) => joined,
             _ => return Err((Rank::Refused, "unexpected response type".to_owned())),
         };

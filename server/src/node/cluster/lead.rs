@@ -1,4 +1,4 @@
-//! What the node that leads the metadata group does beside answering: it tells which brokers live, has the replicas of
+//! What the node that leads the metadata group does beside responding: it tells which brokers live, has the replicas of
 //! those rebuilt that stay dead, and lets every broker that is registered hear the metadata.
 
 use std::collections::BTreeMap;

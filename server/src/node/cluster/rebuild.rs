@@ -243,7 +243,7 @@ fn is_damage(error: &Error) -> bool {
 
 impl Cluster {
     /// Replaces the metadata replica of the node `from`, if this node is the controller.
-    pub(super) async fn answer_replace(
+    pub(super) async fn handle_replace(
         &self,
         from: i32,
         request: ReplaceReplica,
