@@ -1,6 +1,7 @@
 //! The bytes of keys, rows, entries and record batches. No I/O.
 
 pub mod at_rest;
+pub(crate) mod compaction;
 pub(crate) mod entry;
 pub(crate) mod faults;
 pub(crate) mod keys;
@@ -10,7 +11,6 @@ pub(crate) mod rows;
 #[cfg(test)]
 pub(crate) mod samples;
 pub(crate) mod savings;
-pub(crate) mod table;
 pub(crate) mod usage;
 
 pub use jangbu_wire::{batch, records};

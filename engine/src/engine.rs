@@ -207,7 +207,7 @@ impl Engine {
     }
 
     /// Deletes a log: its rows are gone at once (durable on return), its bytes go with their
-    /// buckets. Later calls on the log answer [`Error::Deleted`]. Deleting what does not exist is done.
+    /// buckets. Later calls on the log return [`Error::Deleted`]. Deleting what does not exist is done.
     ///
     /// # Errors
     /// [`Error::Storage`], [`Error::Closed`].
@@ -219,7 +219,7 @@ impl Engine {
             // A rebuilt log has the same keys, so it must not share a bucket with the damaged blocks.
             let mut buckets: Vec<_> =
                 partition.segments.lock().iter().map(|at| at.bucket).collect();
-            buckets.retain(|bucket| core.read().is_ok_and(|db| db.bucket_tables(*bucket) > 0));
+            buckets.retain(|bucket| core.read().is_ok_and(|db| db.bucket_ssts(*bucket) > 0));
             self.close_buckets(|bucket| buckets.contains(&bucket))?;
         }
         log::wait(|done| {
@@ -250,9 +250,9 @@ impl Engine {
         let mut stats = EngineStats {
             cache_bytes: core.tail_cache.bytes(),
             cache_bytes_max: core.tail_cache.bytes_max(),
-            queued_bytes: core.room.taken(),
-            queue_bytes_max: core.room.bytes_max(),
-            queue_full_nanos: core.room.waited_nanos(),
+            queued_bytes: core.queue_budget.taken(),
+            queue_bytes_max: core.queue_budget.bytes_max(),
+            queue_full_nanos: core.queue_budget.waited_nanos(),
             memtables_bytes_max: core.sizes.memtables_bytes_max(),
             buckets: core.buckets.lock().count(),
             corrupt_reads: core.corrupt_reads.count(),
@@ -298,7 +298,7 @@ impl Engine {
         core.tail_cache.clear();
     }
 
-    /// As [`Engine::rest`], but keeps memtables that hold little: a flush in every idle period would leave a table file for
+    /// As [`Engine::rest`], but keeps memtables that hold little: a flush in every idle period would leave an SST file for
     /// each. A tail cache that has borrowed memory is left to [`Engine::age_tail_cache`].
     ///
     /// # Errors
@@ -307,7 +307,7 @@ impl Engine {
         let core = &self.handle.core;
         core.read_cache.clear();
         core.read()?.payloads.release_memory();
-        if core.read()?.is_worth_flushing(core.sizes.small_table_bytes() / 16) {
+        if core.read()?.is_worth_flushing(core.sizes.small_sst_bytes() / 16) {
             self.flush()?;
         }
         core.tail_cache.rest();
@@ -335,7 +335,7 @@ impl Engine {
         Ok(())
     }
 
-    /// Writes what lies in memtables to tables, so that the next start has nothing to read again. For an engine that is to be
+    /// Writes what lies in memtables to SST files, so that the next start has nothing to read again. For an engine that is to be
     /// closed: nothing is lost without it. Blocks.
     ///
     /// # Errors
@@ -347,7 +347,7 @@ impl Engine {
     }
 
     /// Makes everything accepted durable, stops the threads and closes RocksDB. Idempotent. Logs that
-    /// are still held answer [`Error::Closed`].
+    /// are still held return [`Error::Closed`].
     ///
     /// # Errors
     /// [`Error::Storage`] when the last write or sync failed.

@@ -21,15 +21,15 @@ mod state;
 mod store;
 mod write;
 
+#[doc(hidden)]
+pub use encoding::compaction::unpacked::trim_batch;
+pub use encoding::compaction::{
+    CleanRules, CleanStep, Cleanliness, KeyIndex, KeyPage, KeyRecord, Settled,
+};
 pub use encoding::entry::{
     Aborted, Entry, EntryKind, Epoch, LogId, LogState, NewEntry, PayloadPart,
 };
 pub use encoding::faults::{Fault, Faults};
-#[doc(hidden)]
-pub use encoding::table::unpacked::trim_batch;
-pub use encoding::table::{
-    CleanRules, CleanStep, Cleanliness, KeyIndex, KeyPage, KeyRecord, Settled,
-};
 pub use encoding::{at_rest, batch, records};
 pub use error::{Error, Result};
 pub use ids::{Index, Offset, PartitionId, Term};

@@ -9,6 +9,7 @@
 pub(crate) mod aborted;
 mod append;
 mod block_savings;
+pub(crate) mod compaction;
 pub(crate) mod cursor;
 pub(crate) mod donate;
 mod export;
@@ -23,7 +24,6 @@ pub(crate) mod recovery;
 pub(crate) mod restore;
 pub(crate) mod shared_read;
 pub(crate) mod size;
-pub(crate) mod table;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -33,11 +33,11 @@ use bytes::Bytes;
 use self::aborted::transactional_data;
 use self::handle::Handle;
 use self::read::{Walk, Want};
+use crate::encoding::compaction::row::KeyRows;
 use crate::encoding::entry::{Entry, EntryKind, Epoch, LogId, LogState, PayloadPart};
 use crate::encoding::keys::{self, Tag};
 use crate::encoding::record::Head;
 use crate::encoding::rows::{self, SPARSE_BYTES};
-use crate::encoding::table::row::KeyRows;
 use crate::error::{Error, Result};
 use crate::ids::{Index, Offset, PartitionId};
 use crate::options::RetentionClass;
@@ -90,20 +90,20 @@ impl PartitionLog {
     /// Whether the engine's queue is full, so that a write to any of its logs would block.
     #[must_use]
     pub fn is_queue_full(&self) -> bool {
-        self.handle.core.room.taken() >= self.handle.core.room.bytes_max()
+        self.handle.core.queue_budget.taken() >= self.handle.core.queue_budget.bytes_max()
     }
 
     /// Blocks until the engine's queue has space or the engine is closed. Nothing is reserved.
     pub fn wait_for_queue(&self) {
         // The write that follows reports a closed engine.
-        let _ = self.handle.core.room.take(0);
+        let _ = self.handle.core.queue_budget.take(0);
     }
 
-    /// Whether appends of batches are answered once they are written, and synced within 50 ms, instead of
+    /// Whether appends of batches are completed once they are written, and synced within 50 ms, instead of
     /// once they are synced. Takes effect for what is appended after the call. Everything else, including
     /// transactional batches and markers, always waits for its sync, and completions keep the order of their calls.
     pub fn set_relaxed(&self, relaxed: bool) {
-        self.partition.answers.relaxed.store(relaxed, Ordering::Release);
+        self.partition.completions.relaxed.store(relaxed, Ordering::Release);
     }
 
     /// Removes every entry after `last` (all of them for `None`); the end offset moves back with
@@ -117,10 +117,11 @@ impl PartitionLog {
         let is_keyed = self.partition.is_keyed.load(Ordering::Relaxed);
         let _maintaining = is_keyed.then(|| self.partition.maintaining.lock());
         let state = self.partition.live()?;
-        let (first, next, table) = (state.first, state.next_index(), state.table);
+        let (first, next, compaction) = (state.first, state.next_index(), state.compaction);
         let purged = state.purged.map(|row| row.purged.index);
         drop(state);
-        let settled = (table.settled > Offset(0)).then_some(table.settled_upto.index);
+        let compacted_upto =
+            (compaction.compacted_end > Offset(0)).then_some(compaction.compacted_upto.index);
         let refused = |what| {
             let last = last.unwrap_or_default();
             let reason = format!("cannot truncate after index {last}: {what}");
@@ -129,19 +130,24 @@ impl PartitionLog {
         if last.is_some_and(|last| purged.is_some_and(|purged| last < purged)) {
             return refused("it has been purged");
         }
-        if settled.is_some_and(|settled| last.unwrap_or_default() < settled && settled >= first) {
+        if compacted_upto.is_some_and(|compacted_upto| {
+            last.unwrap_or_default() < compacted_upto && compacted_upto >= first
+        }) {
             return refused("later entries are already compacted");
         }
         let last = last.filter(|last| *last >= first);
         let from = last.map_or(first, |last| Index(last.0.saturating_add(1)));
-        let is_cleaning = table.settled < table.pass_until;
-        if is_cleaning && from < next && self.end_after(last)? < table.pass_until {
+        let is_cleaning = compaction.compacted_end < compaction.pass_until;
+        if is_cleaning && from < next && self.end_after(last)? < compaction.pass_until {
             return refused(
                 "compaction has removed or marked records that later entries supersede",
             );
         }
-        let (mut rows, mut unread) =
-            if table.keyed { self.indexed_after(last, from..next)? } else { Default::default() };
+        let (mut rows, mut unread) = if compaction.keyed {
+            self.indexed_after(last, from..next)?
+        } else {
+            Default::default()
+        };
         self.change(last, |state, head| {
             let mut change = match last {
                 Some(_) => state.truncate_after(self.id(), Some(head?)),
@@ -151,7 +157,7 @@ impl PartitionLog {
                 truncation.deletes.append(&mut unread);
                 truncation.entered = std::mem::take(&mut rows);
                 self.handle.core.starts.truncate(self.id(), state.truncated);
-                if let (Some(start), true) = (truncation.log_start, table.keyed) {
+                if let (Some(start), true) = (truncation.log_start, compaction.keyed) {
                     self.handle.core.starts.lower(self.id(), start);
                 }
             }
@@ -358,35 +364,35 @@ impl PartitionLog {
         self.check_open()?;
         loop {
             let mut budget = Budget::new(bytes_max);
-            let (mut settled, next) = self.read_settled(from, until, &mut budget)?;
-            let Some(next) = next else { return Ok(settled) };
+            let (mut compacted, next) = self.read_compacted(from, until, &mut budget)?;
+            let Some(next) = next else { return Ok(compacted) };
             let behind = self.read_behind(next, until, budget, is_shared)?;
-            // What was settled meanwhile may have been purged, and would lie in neither.
-            let is_whole = self.partition.live()?.table.settled <= next;
-            match (settled.is_empty(), is_whole) {
+            // What was compacted meanwhile may have been purged, and would lie in neither.
+            let is_whole = self.partition.live()?.compaction.compacted_end <= next;
+            match (compacted.is_empty(), is_whole) {
                 (true, true) => return Ok(behind),
                 (true, false) => {}
                 (false, true) => {
-                    settled.extend(behind);
-                    return Ok(settled);
+                    compacted.extend(behind);
+                    return Ok(compacted);
                 }
-                (false, false) => return Ok(settled),
+                (false, false) => return Ok(compacted),
             }
         }
     }
 
-    /// Has something looked for in the settled part and behind it until no cleaning comes between the two.
+    /// Has something looked for in the compacted part and behind it until no cleaning comes between the two.
     fn in_both<T>(&self, look: impl Fn() -> Result<T>) -> Result<T> {
         loop {
-            let settled = self.partition.live()?.table.settled;
+            let compacted_end = self.partition.live()?.compaction.compacted_end;
             let found = look()?;
-            if self.partition.live()?.table.settled == settled {
+            if self.partition.live()?.compaction.compacted_end == compacted_end {
                 return Ok(found);
             }
         }
     }
 
-    /// Batches behind the settled part.
+    /// Batches behind the compacted part.
     fn read_behind(
         &self,
         from: Offset,
@@ -418,7 +424,7 @@ impl PartitionLog {
     #[must_use]
     pub fn is_cached(&self, from: Offset) -> bool {
         let state = self.partition.state.lock();
-        if from < state.table.settled && from >= state.log_start {
+        if from < state.compaction.compacted_end && from >= state.log_start {
             return false;
         }
         from >= state.end || from < state.log_start || state.tail.find(from).is_some()
@@ -429,7 +435,7 @@ impl PartitionLog {
     #[cfg(feature = "failpoints")]
     #[must_use]
     pub fn awaits_apply(&self) -> bool {
-        let is_relaxed = self.partition.answers.relaxed.load(Ordering::Acquire);
+        let is_relaxed = self.partition.completions.relaxed.load(Ordering::Acquire);
         !is_relaxed && self.check_open().is_ok() && self.partition.state.lock().has_unwritten()
     }
 
@@ -452,7 +458,7 @@ impl PartitionLog {
         until: Offset,
     ) -> Result<Option<Entry>> {
         self.check_open()?;
-        self.in_both(|| match self.find_settled_timestamp(timestamp, from, until)? {
+        self.in_both(|| match self.find_compacted_timestamp(timestamp, from, until)? {
             Some(entry) => Ok(Some(entry)),
             None => self.find_timestamp_behind(timestamp, from, until),
         })
@@ -506,13 +512,15 @@ impl PartitionLog {
     pub fn find_max_timestamp(&self, until: Offset) -> Result<Option<Entry>> {
         self.check_open()?;
         self.in_both(|| {
-            let settled = self.find_max_settled_timestamp(until)?;
+            let compacted = self.find_max_compacted_timestamp(until)?;
             let behind = self.find_max_timestamp_behind(until)?;
-            Ok(match (settled, behind) {
-                (Some(settled), Some(behind)) if settled.max_timestamp < behind.max_timestamp => {
+            Ok(match (compacted, behind) {
+                (Some(compacted), Some(behind))
+                    if compacted.max_timestamp < behind.max_timestamp =>
+                {
                     Some(behind)
                 }
-                (settled, behind) => settled.or(behind),
+                (compacted, behind) => compacted.or(behind),
             })
         })
     }
@@ -566,7 +574,7 @@ impl PartitionLog {
         let (key, value) = (keys::one(Tag::LogStart, self.id()), rows::offset(start));
         // Compaction may drop rows of keys once it is durable.
         let (starts, id) = (self.handle.core.starts.clone(), self.id());
-        let keyed = self.partition.live()?.table.keyed;
+        let keyed = self.partition.live()?.compaction.keyed;
         let done: Option<Done> = keyed.then(|| -> Done {
             Box::new(move |result| {
                 if result.is_ok() {

@@ -61,7 +61,7 @@ pub struct Options {
     /// Memory for all memtables, those that are being flushed included: the writer waits above it.
     /// Default 128 MiB, at least twice `memtable_bytes`.
     pub memtables_bytes_max: usize,
-    /// Bytes of block cache for index blocks and catch-up reads of buckets, and as many for `meta` and settled batches.
+    /// Bytes of block cache for index blocks and catch-up reads of buckets, and as many for `meta` and compacted batches.
     /// Default 16 MiB, at least 1 MiB.
     pub block_cache_bytes: usize,
     /// Bytes of block cache for key indexes; only look-ups and cleaning fill it. Default 16 MiB, at least 1 MiB.
@@ -111,7 +111,7 @@ impl Options {
     }
 
     /// What may still be written to disk when nothing more is taken in: everything accepted goes to the
-    /// write-ahead log and to a table, what lies in memtables to a table, and the log may reach its bound.
+    /// write-ahead log and to an SST file, what lies in memtables to an SST file, and the log may reach its bound.
     #[must_use]
     pub fn unwritten_bytes_max(&self) -> u64 {
         let bytes = |size: usize| u64::try_from(size).unwrap_or(u64::MAX);

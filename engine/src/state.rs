@@ -35,13 +35,13 @@ use self::tail::Tail;
 use self::unexpired::Unexpired;
 use self::unindexed::Unindexed;
 use crate::clock;
+use crate::encoding::compaction::{KeyIndex, readiness};
 use crate::encoding::entry::{Epoch, LogId, LogState};
 use crate::encoding::faults::{EndRow, Fault, Faults};
 use crate::encoding::keys::{self, Area, Tag};
 use crate::encoding::record::Head;
-use crate::encoding::rows::{self, PurgedRow, Segment, SparseRow, TableRow, Truncated};
+use crate::encoding::rows::{self, CompactionRow, PurgedRow, Segment, SparseRow, Truncated};
 use crate::encoding::savings::Savings;
-use crate::encoding::table::{KeyIndex, readiness};
 use crate::ids::{Index, Offset, PartitionId, Term};
 use crate::store::starts::Bounds;
 
@@ -91,9 +91,9 @@ pub(crate) struct State {
     /// The checkpoint saved last, until RocksDB has it.
     pub(crate) checkpoint: Option<(u64, Bytes)>,
     pub(crate) aborted: Cache,
-    /// What the log is as a table: as it will be once everything that is queued is written, but for `settled`, which moves
+    /// The log's compaction state, as it will be once everything that is queued is written, but for `compacted_end`, which moves
     /// when its batches can be read.
-    pub(crate) table: TableRow,
+    pub(crate) compaction: CompactionRow,
 
     /// Counts the changes that can invalidate a read under way.
     pub(crate) generation: u64,
@@ -107,15 +107,15 @@ pub(crate) struct State {
     /// The truncation that came last.
     pub(crate) truncated_seq: u64,
     pub(crate) vote: Option<Bytes>,
-    /// What was truncated of the table. Its rows were deleted, and may still lie in RocksDB's tables.
+    /// What was truncated of the key index. Its rows were deleted, and may still lie in SST files.
     pub(crate) truncated: Truncated,
     pub(crate) unindexed: Unindexed,
     pub(crate) append_times: AppendTimes,
     pub(crate) savings: Savings,
     pub(crate) oldest: Option<Oldest>,
-    /// Counts the changes that begin another table.
-    pub(crate) table_epoch: u64,
-    /// The table epoch and the compacted faults when these were last narrowed.
+    /// Counts the changes that begin another compaction state.
+    pub(crate) compaction_epoch: u64,
+    /// The compaction epoch and the compacted faults when these were last narrowed.
     pub(crate) narrowed: Option<(u64, Vec<std::ops::Range<Offset>>)>,
     /// How far cleaning has come with the marks.
     pub(crate) sweep: Sweep,
@@ -141,8 +141,8 @@ pub(crate) struct Found {
     /// The last entry that is not purged.
     pub(crate) last: Option<Head>,
     pub(crate) segments: Vec<Segment>,
-    pub(crate) table: Option<TableRow>,
-    /// What was truncated of a table; `None` when that is not known, as it was written in format 3.
+    pub(crate) compaction: Option<CompactionRow>,
+    /// What was truncated of a key index; `None` when that is not known, as it was written in format 3.
     pub(crate) truncated: Option<Truncated>,
     pub(crate) faults: Faults,
     pub(crate) end: Option<EndRow>,
@@ -174,41 +174,42 @@ impl State {
         Self { totals: Some(Totals::after(None)), start_position: Some(0), ..Self::default() }
     }
 
-    /// Where what is no longer settled begins: the first offset that is read from the Raft entries.
+    /// Where what is not compacted begins: the first offset that is read from the Raft entries.
     pub(crate) fn floor(&self) -> Offset {
-        self.log_start.max(self.table.settled)
+        self.log_start.max(self.compaction.compacted_end)
     }
 
-    /// Where the Raft entries begin that are read, if that is where the settled part ends.
-    fn settled_position(&self) -> Option<u64> {
-        let settled = self.table.settled;
-        (settled > Offset(0) && self.log_start <= settled).then_some(self.table.position)
+    /// Where the Raft entries begin that are read, if that is where the compacted part ends.
+    fn compacted_position(&self) -> Option<u64> {
+        let compacted_end = self.compaction.compacted_end;
+        (compacted_end > Offset(0) && self.log_start <= compacted_end)
+            .then_some(self.compaction.position)
     }
 
-    /// Whether RocksDB may have rows of a table.
-    pub(crate) fn has_table(&self) -> bool {
-        self.table != TableRow::default()
+    /// Whether RocksDB may have rows of a compaction state.
+    pub(crate) fn has_compaction_state(&self) -> bool {
+        self.compaction != CompactionRow::default()
     }
 
     /// Which rows of its key index count.
     pub(crate) fn bounds(&self) -> Bounds {
         // While old records are entered, what supersedes them is not there yet.
-        let is_ready = readiness(&self.table, self.log_start) == KeyIndex::Ready;
-        let passed = if is_ready { self.table.passed() } else { Offset(0) };
+        let is_ready = readiness(&self.compaction, self.log_start) == KeyIndex::Ready;
+        let passed = if is_ready { self.compaction.passed() } else { Offset(0) };
         Bounds { start: self.log_start, passed, truncated: self.truncated }
     }
 
-    /// Gives a table that begins a number by which none of its rows are taken for those of an earlier log with the same id, which
+    /// Gives a new compaction state a number by which none of its rows are taken for those of an earlier log with the same id, which
     /// RocksDB may still have, deleted. `latest` is the number of RocksDB's last change: the earlier ones are below it.
-    pub(crate) fn begin_table(&mut self, latest: u64) {
-        if !self.has_table() {
-            self.table.area = u32::try_from(latest & u64::from(u32::MAX)).unwrap_or(0).max(1);
+    pub(crate) fn begin_compaction_state(&mut self, latest: u64) {
+        if !self.has_compaction_state() {
+            self.compaction.area = u32::try_from(latest & u64::from(u32::MAX)).unwrap_or(0).max(1);
         }
     }
 
     /// Where the log's rows are in `keys` and `compacted`.
     pub(crate) fn area(&self, id: PartitionId) -> Area {
-        Area { id, number: self.table.area }
+        Area { id, number: self.compaction.area }
     }
 
     /// A log as found on disk.
@@ -230,24 +231,26 @@ impl State {
         let kept = found.last.is_some();
         let purged_offset = found.purged.map_or(Offset(0), |row| row.next_offset);
         let purged_position = found.purged.map_or(0, |row| row.position);
-        let table = found.table.unwrap_or_default();
-        let (index_from, pass_until) = (table.index_from.min(end), table.pass_until.min(end));
-        let table = TableRow { index_from, pass_until, ..table };
+        let compaction = found.compaction.unwrap_or_default();
+        let (index_from, pass_until) =
+            (compaction.index_from.min(end), compaction.pass_until.min(end));
+        let compaction = CompactionRow { index_from, pass_until, ..compaction };
         let truncated = found.truncated.unwrap_or(Truncated {
             from: Offset(0),
             until: Offset(end.0.saturating_add(UNCOMMITTED_MAX)),
         });
-        // What was purged and is settled can be read all the same.
-        let log_start = if table.settled >= purged_offset {
+        // What was purged and is compacted can be read all the same.
+        let log_start = if compaction.compacted_end >= purged_offset {
             found.log_start
         } else {
             found.log_start.max(purged_offset)
         };
-        let start_position = if found.log_start <= table.settled && table.settled.0 > 0 {
-            Some(table.position)
-        } else {
-            (found.log_start <= purged_offset).then_some(purged_position)
-        };
+        let start_position =
+            if found.log_start <= compaction.compacted_end && compaction.compacted_end.0 > 0 {
+                Some(compaction.position)
+            } else {
+                (found.log_start <= purged_offset).then_some(purged_position)
+            };
         Self {
             first,
             next,
@@ -255,7 +258,7 @@ impl State {
             purged: found.purged,
             log_start,
             start_position,
-            table,
+            compaction,
             truncated,
             end,
             totals: if kept { None } else { Some(Totals::after(found.purged)) },
@@ -341,7 +344,7 @@ impl State {
         assert!(start <= self.end, "the log start offset never passes the end offset");
         self.log_start = start;
         self.clip_faults();
-        self.start_position = self.settled_position();
+        self.start_position = self.compacted_position();
         if start == self.end
             && let Some(totals) = &mut self.totals
         {
@@ -399,16 +402,16 @@ impl State {
         };
         self.next = self.last.map(|last| Index(last.index.0 + 1));
         // What comes here now is entered with its batch.
-        self.table.index_from = self.table.index_from.min(self.end);
-        self.table.pass_until = self.table.pass_until.min(self.end);
-        let truncated = (self.has_table() && self.end < end).then(|| {
+        self.compaction.index_from = self.compaction.index_from.min(self.end);
+        self.compaction.pass_until = self.compaction.pass_until.min(self.end);
+        let truncated = (self.has_compaction_state() && self.end < end).then(|| {
             self.truncated.add(self.end, end);
             self.truncated
         });
         let log_start = (self.log_start > self.end).then_some(self.end);
         if log_start.is_some() {
             self.log_start = self.end;
-            self.start_position = self.settled_position();
+            self.start_position = self.compacted_position();
         }
         self.totals = if last.is_some() { None } else { Some(Totals::after(self.purged)) };
         self.generation += 1;
@@ -417,7 +420,7 @@ impl State {
         self.clip_faults();
         let deletes = Vec::from_iter(self.truncate_aborted(id, self.end));
         let sparse = self.cut_sparse();
-        let settled = self.row_behind_settled();
+        let behind_compacted = self.row_behind_compacted();
         let seq = self.next_seq();
         self.truncated_seq = seq;
         let entered = Vec::new();
@@ -426,7 +429,7 @@ impl State {
             to_last,
             epochs,
             sparse,
-            settled,
+            behind_compacted,
             log_start,
             entered,
             truncated,
@@ -441,16 +444,16 @@ impl State {
         self.aborted.truncate(end).map(|markers| aborted::delete(id, markers))
     }
 
-    /// The row of the sparse index behind the settled part, when the log ends there: it goes with those of what was truncated, and
+    /// The row of the sparse index behind the compacted part, when the log ends there: it goes with those of what was truncated, and
     /// nothing else says where that part ends.
-    fn row_behind_settled(&self) -> Option<SparseRow> {
-        let table = &self.table;
-        let is_end = table.settled > Offset(0) && table.settled == self.end;
+    fn row_behind_compacted(&self) -> Option<SparseRow> {
+        let compaction = &self.compaction;
+        let is_end = compaction.compacted_end > Offset(0) && compaction.compacted_end == self.end;
         is_end.then(|| SparseRow {
-            offset: table.settled,
-            index: self.first.max(Index(table.settled_upto.index.0.saturating_add(1))),
-            max_timestamp_before: table.max_timestamp,
-            position: table.position,
+            offset: compaction.compacted_end,
+            index: self.first.max(Index(compaction.compacted_upto.index.0.saturating_add(1))),
+            max_timestamp_before: compaction.max_timestamp,
+            position: compaction.position,
         })
     }
 
@@ -486,7 +489,7 @@ impl State {
         }
         self.first = next;
         self.purged = Some(row);
-        let settled = self.table.settled;
+        let compacted_end = self.compaction.compacted_end;
         let log_start = (next_offset > self.floor()).then_some(next_offset);
         if log_start.is_some() {
             self.log_start = next_offset;
@@ -497,7 +500,13 @@ impl State {
         let begun = self.epochs.partition_point(|epoch| epoch.first_index <= next);
         let epochs = self.epochs.drain(..begun.saturating_sub(1)).map(|epoch| epoch.term).collect();
         let seq = self.next_seq();
-        let op = Op::Purge { row, epochs, all, settled: settled.min(next_offset), log_start };
+        let op = Op::Purge {
+            row,
+            epochs,
+            all,
+            compacted_end: compacted_end.min(next_offset),
+            log_start,
+        };
         Some(Change { op, seq, cached: 0, freed })
     }
 
@@ -508,16 +517,16 @@ impl State {
         boundary: LogId,
         next_offset: Offset,
     ) -> Change {
-        let mut table = self.reset_table(id, boundary, next_offset);
+        let mut compaction_rows = self.reset_compaction_state(id, boundary, next_offset);
         // A compacted part begins at 0 until the log start is set, even if no batch is left of it.
-        let has_settled = self.table.settled == next_offset;
-        let log_start = if has_settled { Offset(0) } else { next_offset };
+        let has_compacted = self.compaction.compacted_end == next_offset;
+        let log_start = if has_compacted { Offset(0) } else { next_offset };
         self.append_times.rewind();
-        self.append_times.unknown_ms = if has_settled { clock::now_ms() } else { 0 };
+        self.append_times.unknown_ms = if has_compacted { clock::now_ms() } else { 0 };
         let (key, value) = self.append_times.unknown_row(id);
-        table.push(RowChange::Put { home: Home::Meta, key, value: value.into() });
-        table.extend(self.truncate_aborted(id, Offset(0)));
-        let position = self.table.position;
+        compaction_rows.push(RowChange::Put { home: Home::Meta, key, value: value.into() });
+        compaction_rows.extend(self.truncate_aborted(id, Offset(0)));
+        let position = self.compaction.position;
         let row = PurgedRow { purged: boundary, next_offset, position };
         let freed = self.tail.truncate_after(None);
         let epochs = self.epochs.drain(..).map(|epoch| epoch.term).collect();
@@ -534,50 +543,50 @@ impl State {
         self.has_unsaved_faults |= !std::mem::take(&mut self.faults).is_empty();
         self.generation += 1;
         let seq = self.next_seq();
-        Change { op: Op::Reset { row, log_start, epochs, table }, seq, cached: 0, freed }
+        Change { op: Op::Reset { row, log_start, epochs, compaction_rows }, seq, cached: 0, freed }
     }
 
-    /// Begins another table; the rows that change for it.
-    fn reset_table(
+    /// Begins another compaction state; the rows that change for it.
+    fn reset_compaction_state(
         &mut self,
         id: PartitionId,
         boundary: LogId,
         next_offset: Offset,
     ) -> Vec<RowChange> {
-        self.table_epoch += 1;
+        self.compaction_epoch += 1;
         self.sweep = Sweep::default();
         self.unexpired = Unexpired::default();
         self.oldest_dirty = None;
         self.unindexed = Unindexed::default();
-        if !self.has_table() {
+        if !self.has_compaction_state() {
             return Vec::new();
         }
-        let old = self.table;
+        let old = self.compaction;
         let is_staged = old.staged == next_offset;
-        self.table = TableRow {
+        self.compaction = CompactionRow {
             keyed: old.keyed,
             area: old.area.wrapping_add(1),
             index_from: next_offset,
             built_to: next_offset,
-            ..TableRow::default()
+            ..CompactionRow::default()
         };
         let mut dropped = vec![old.area];
         if is_staged {
-            self.table.settled_upto = boundary;
-            self.table.settled = next_offset;
-            self.table.bytes = old.staged_bytes;
-            self.table.offset_sum = old.staged_offset_sum;
-            self.table.position = old.staged_bytes;
-            self.table.max_timestamp = old.staged_max_timestamp;
+            self.compaction.compacted_upto = boundary;
+            self.compaction.compacted_end = next_offset;
+            self.compaction.bytes = old.staged_bytes;
+            self.compaction.offset_sum = old.staged_offset_sum;
+            self.compaction.position = old.staged_bytes;
+            self.compaction.max_timestamp = old.staged_max_timestamp;
             // What is staged is entered as any other old data is, marks included.
-            self.table.built_to = Offset(0);
+            self.compaction.built_to = Offset(0);
         } else if old.staging {
             dropped.push(old.area.wrapping_add(1));
-            self.table.area = self.table.area.wrapping_add(1);
+            self.compaction.area = self.compaction.area.wrapping_add(1);
         }
         let mut changes: Vec<_> =
             dropped.into_iter().flat_map(|number| clear_area(Area { id, number })).collect();
-        changes.push(put_table(id, &self.table));
+        changes.push(put_compaction(id, &self.compaction));
         changes
     }
 
@@ -613,10 +622,10 @@ pub(crate) fn clear_area(area: Area) -> [RowChange; 2] {
     ]
 }
 
-/// Writes a table's row.
-pub(crate) fn put_table(id: PartitionId, row: &TableRow) -> RowChange {
-    let value = Bytes::from(rows::table(row));
-    RowChange::Put { home: Home::Meta, key: keys::one(Tag::Table, id), value }
+/// Writes a compaction row.
+pub(crate) fn put_compaction(id: PartitionId, row: &CompactionRow) -> RowChange {
+    let value = Bytes::from(rows::compaction(row));
+    RowChange::Put { home: Home::Meta, key: keys::one(Tag::Compaction, id), value }
 }
 
 #[cfg(test)]

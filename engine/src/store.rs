@@ -23,7 +23,7 @@ pub(crate) mod read_error;
 pub(crate) mod read_gate;
 mod read_pace;
 pub(crate) mod repairs;
-pub(crate) mod room;
+pub(crate) mod semaphore;
 pub(crate) mod shared;
 pub(crate) mod sst;
 pub(crate) mod starts;

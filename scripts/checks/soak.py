@@ -163,7 +163,7 @@ def delivery() -> list[Step]:
 def randomised() -> list[Step]:
     simulation = f'"{rust.TARGET}/soak/release/examples/simulate"'
     decoders = ["panic", "decode", "damage", "changed", "come_back", "frames"]
-    models = ["model::", "table::", "retention::", "reclamation::"]
+    models = ["model::", "compaction::", "retention::", "reclamation::"]
     damage = ["damage::", "salvage::", "corruption::", "inspect::", "crash::"]
     raft_seeds = f"JANGBU_SIM_FROM={FRESH_SEED} JANGBU_SIM_SEEDS=20000"
     cases = f"PROPTEST_CASES=20000 PROPTEST_RNG_SEED={FRESH_SEED}"

@@ -39,7 +39,7 @@ impl Store {
         engine.handle.core.read().map(drop).map_err(|it| Error::within(&engine.handle, it))?;
         let _marker = begin(engine.directory(), dir)?;
         let (bytes_max, is_closing) =
-            (room(shared, dir).map_err(failed(dir))?, || !shared.stop.sleep(Duration::ZERO));
+            (free_space(shared, dir).map_err(failed(dir))?, || !shared.stop.sleep(Duration::ZERO));
         engine.back_up(dir, bytes_max, &is_closing).map_err(|failure| {
             // Frees the space. The marker stays, or the directory would open as a new store.
             let _ = clear(dir);
@@ -127,7 +127,7 @@ fn clear(dir: &Path) -> io::Result<()> {
 }
 
 /// The bytes that a backup may take in `dir`.
-fn room(Shared { engine, budget, .. }: &Shared, dir: &Path) -> io::Result<u64> {
+fn free_space(Shared { engine, budget, .. }: &Shared, dir: &Path) -> io::Result<u64> {
     let volume = volume(dir)?;
     if !volume.is_limited() {
         return Ok(u64::MAX);

@@ -14,7 +14,7 @@ use super::options::LogOptions;
 use super::store::Shared;
 use super::upkeep::report;
 use crate::clock::{millis, now_ms};
-use crate::encoding::table::{CleanRules, KeyIndex};
+use crate::encoding::compaction::{CleanRules, KeyIndex};
 use crate::ids::{Offset, PartitionId};
 use crate::maintenance::disk::cost::{CLEANING_FACTOR, INDEXING_FACTOR};
 use crate::maintenance::disk::{Budget, Grant, Priority, RETRY};

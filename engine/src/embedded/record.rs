@@ -8,8 +8,8 @@ use bytes::Bytes;
 use super::error::{Error, Result};
 use crate::clock;
 use crate::encoding::batch::{HEADER_BYTES, Header};
+use crate::encoding::compaction::KeyRecord;
 use crate::encoding::records::{self, Head, NO_HEADERS};
-use crate::encoding::table::KeyRecord;
 
 /// The most that the records of one append may take, over all its logs and with about ten bytes of overhead each.
 pub const BATCH_BYTES_MAX: usize = 64 << 20;
@@ -172,7 +172,7 @@ pub(super) fn too_large() -> Error {
 /// Records of one log that are stored together.
 #[derive(Debug)]
 pub(super) struct Encoded {
-    /// Begins with room for the header, unless it is empty.
+    /// Begins with space for the header, unless it is empty.
     bytes: Vec<u8>,
     header: Header,
     pub(super) keyed_count: u32,

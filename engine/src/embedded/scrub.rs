@@ -291,7 +291,7 @@ impl Pass<'_, '_> {
     }
 
     fn compacted(&mut self, log: &PartitionLog, mut from: Offset) -> crate::error::Result<()> {
-        let end = log.settled().map_or(Offset(0), |settled| settled.next_offset);
+        let end = log.settled().map_or(Offset(0), |compacted| compacted.next_offset);
         while from < end {
             let (bytes, next) = log.verify_compacted(from).unwrap_or_else(|error| {
                 self.skip(error);

@@ -294,8 +294,11 @@ impl Shared {
         }
         // The names of the logs are in these files. This also makes the engine copy those that its closing writes.
         if !self.engine.handle.core.is_closed() && self.budget.check_directory() {
-            let room = self.budget.room(Priority::Cleaner);
-            upkeep::report("copying the shared SST files", self.engine.copy_shared_files(room));
+            let free_space = self.budget.room(Priority::Cleaner);
+            upkeep::report(
+                "copying the shared SST files",
+                self.engine.copy_shared_files(free_space),
+            );
         }
         let closed = self.engine.close();
         drop(threads);

@@ -56,9 +56,9 @@ pub(crate) enum Tag {
     Aborted = b'r',
     /// A partition's log start offset.
     LogStart = b's',
-    /// What a partition is as a table.
-    Table = b't',
-    /// Which offsets of a table were truncated.
+    /// A partition's compaction state.
+    Compaction = b't',
+    /// Which offsets of a compacted log were truncated.
     Truncated = b'x',
     /// The end of what was purged.
     Purged = b'u',
@@ -83,7 +83,7 @@ impl Tag {
             Self::Partition,
             Self::Aborted,
             Self::LogStart,
-            Self::Table,
+            Self::Compaction,
             Self::Truncated,
             Self::Purged,
             Self::Vote,
@@ -232,7 +232,7 @@ pub(crate) fn bucket_id(key: &[u8]) -> Option<BucketId> {
 /// Bytes of an [`Area`] in keys of `keys` and `compacted`.
 pub(crate) const AREA_BYTES: usize = 8;
 
-/// The keys of one partition in `keys` and `compacted`. A partition gets another area when its table begins anew.
+/// The keys of one partition in `keys` and `compacted`. A partition gets another area when its compaction state begins anew.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Area {
     pub(crate) id: PartitionId,
@@ -262,16 +262,16 @@ impl Area {
         (self.prefix().to_vec(), behind(self.prefix().to_vec()))
     }
 
-    /// The key of a settled batch that ends with `last`.
-    pub(crate) fn settled(self, last: Offset) -> Vec<u8> {
+    /// The key of a compacted batch that ends with `last`.
+    pub(crate) fn compacted_key(self, last: Offset) -> Vec<u8> {
         let mut key = self.prefix().to_vec();
         key.extend_from_slice(&last.0.cast_unsigned().to_be_bytes());
         key
     }
 }
 
-/// The offset in a key made by [`Area::settled`].
-pub(crate) fn settled_offset(key: &[u8]) -> Option<Offset> {
+/// The offset in a key made by [`Area::compacted_key`].
+pub(crate) fn compacted_offset(key: &[u8]) -> Option<Offset> {
     let offset = u64::from_be_bytes(key.get(AREA_BYTES..)?.try_into().ok()?);
     Some(Offset(offset.cast_signed()))
 }
@@ -321,7 +321,7 @@ mod tests {
             Tag::Partition,
             Tag::Aborted,
             Tag::LogStart,
-            Tag::Table,
+            Tag::Compaction,
             Tag::Purged,
             Tag::Vote,
         ];
@@ -339,9 +339,9 @@ mod tests {
         }
         assert_eq!(super::behind(vec![1, 255]), [2]);
         let area = super::Area { id: PartitionId(7), number: 9 };
-        assert_eq!(super::Area::of(&area.settled(crate::ids::Offset(3))), Some(area));
+        assert_eq!(super::Area::of(&area.compacted_key(crate::ids::Offset(3))), Some(area));
         assert_eq!(
-            super::settled_offset(&area.settled(crate::ids::Offset(3))),
+            super::compacted_offset(&area.compacted_key(crate::ids::Offset(3))),
             Some(crate::ids::Offset(3))
         );
     }

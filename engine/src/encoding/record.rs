@@ -135,7 +135,7 @@ pub(crate) fn payload_bytes(kind: EntryKind, stored: &[u8]) -> usize {
     if kind == EntryKind::Batch { at_rest::batch_bytes(stored) } else { stored.len() }
 }
 
-/// A buffer with room for the header and a copy of `payload`.
+/// A buffer with space for the header and a copy of `payload`.
 pub(crate) fn buffer(payload: &[u8]) -> BytesMut {
     let mut value = BytesMut::with_capacity(RECORD_HEADER_BYTES + payload.len());
     value.extend_from_slice(&[0; RECORD_HEADER_BYTES]);

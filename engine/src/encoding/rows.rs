@@ -13,8 +13,8 @@ use crate::options::RetentionClass;
 pub(crate) const SPARSE_BYTES: usize = 128 << 10;
 
 const VERSION: u8 = 1;
-/// Of the row of a table, which once had fewer words.
-const TABLE_VERSION: u8 = 2;
+/// Of the compaction row, which once had fewer words.
+const COMPACTION_VERSION: u8 = 2;
 
 /// What stage of its life a bucket is in.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -84,9 +84,9 @@ pub(crate) struct PurgedRow {
     pub(crate) position: u64,
 }
 
-/// What a log is as a table.
+/// A log's compaction state: that of its key index and of its compacted part.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct TableRow {
+pub(crate) struct CompactionRow {
     /// Whether new records are entered into the key index.
     pub(crate) keyed: bool,
     /// Whether batches of another replica are being staged, in the area behind this one.
@@ -97,18 +97,18 @@ pub(crate) struct TableRow {
     pub(crate) index_from: Offset,
     /// Records below this one have been entered since.
     pub(crate) built_to: Offset,
-    /// The last Raft entry that is settled; it means something only if `settled` is not 0.
-    pub(crate) settled_upto: LogId,
-    /// What is below is settled.
-    pub(crate) settled: Offset,
+    /// The last Raft entry that is compacted; it means something only if `compacted_end` is not 0.
+    pub(crate) compacted_upto: LogId,
+    /// What is below is compacted.
+    pub(crate) compacted_end: Offset,
     /// Bytes of all batches before that, also those that are gone.
     pub(crate) position: u64,
-    /// Bytes of the settled batches.
+    /// Bytes of the compacted batches.
     pub(crate) bytes: u64,
     pub(crate) offset_sum: OffsetSum,
     /// At least the largest timestamp of them.
     pub(crate) max_timestamp: i64,
-    /// Marks on settled records.
+    /// Marks on compacted records.
     pub(crate) marked: u64,
     /// When the first tombstone of them may go, ms.
     pub(crate) horizon: i64,
@@ -119,25 +119,25 @@ pub(crate) struct TableRow {
     pub(crate) staged_offset_sum: OffsetSum,
     /// At least the largest timestamp of them.
     pub(crate) staged_max_timestamp: i64,
-    /// Where the pass began that settles, or settled last.
+    /// Where the pass began that compacts, or compacted last.
     pub(crate) pass_from: Offset,
-    /// Up to where it goes: what has a newer record of its key below this offset is not settled.
+    /// Up to where it goes: what has a newer record of its key below this offset is not compacted.
     pub(crate) pass_until: Offset,
 }
 
-impl TableRow {
+impl CompactionRow {
     /// How far the last pass went that has ended. Of what a key had below, all but the newest is gone or marked.
     pub(crate) fn passed(&self) -> Offset {
-        if self.settled < self.pass_until { self.pass_from } else { self.settled }
+        if self.compacted_end < self.pass_until { self.pass_from } else { self.compacted_end }
     }
 
-    /// Settled records may have gone for the sake of newer ones below this offset, which need not be settled yet.
+    /// Compacted records may have gone for the sake of newer ones below this offset, which need not be compacted yet.
     pub(crate) fn bound(&self) -> Offset {
-        self.pass_until.max(self.settled)
+        self.pass_until.max(self.compacted_end)
     }
 }
 
-/// Offsets of a table from which entries were truncated, and some between them. What has been the newest record of a key there
+/// Offsets of a compacted log from which entries were truncated, and some between them. What has been the newest record of a key there
 /// need not have stayed it.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Truncated {
@@ -158,7 +158,7 @@ impl Truncated {
     }
 }
 
-impl Default for TableRow {
+impl Default for CompactionRow {
     fn default() -> Self {
         Self {
             keyed: false,
@@ -166,8 +166,8 @@ impl Default for TableRow {
             area: 0,
             index_from: Offset(0),
             built_to: Offset(0),
-            settled_upto: LogId { term: Term(0), index: Index(0) },
-            settled: Offset(0),
+            compacted_upto: LogId { term: Term(0), index: Index(0) },
+            compacted_end: Offset(0),
             position: 0,
             bytes: 0,
             max_timestamp: -1,
@@ -184,8 +184,8 @@ impl Default for TableRow {
     }
 }
 
-/// The row of a table.
-pub(crate) fn table(row: &TableRow) -> Vec<u8> {
+/// Encodes a compaction row.
+pub(crate) fn compaction(row: &CompactionRow) -> Vec<u8> {
     let sums = row.offset_sum.encode(row.bytes)
         | row.staged_offset_sum.encode(row.staged_bytes) << OffsetSum::ENCODED_BITS;
     let mut value = join([
@@ -193,9 +193,9 @@ pub(crate) fn table(row: &TableRow) -> Vec<u8> {
         u64::from(row.area),
         row.index_from.0.cast_unsigned(),
         row.built_to.0.cast_unsigned(),
-        row.settled_upto.term.0,
-        row.settled_upto.index.0,
-        row.settled.0.cast_unsigned(),
+        row.compacted_upto.term.0,
+        row.compacted_upto.index.0,
+        row.compacted_end.0.cast_unsigned(),
         row.position,
         row.bytes,
         row.max_timestamp.cast_unsigned(),
@@ -207,29 +207,30 @@ pub(crate) fn table(row: &TableRow) -> Vec<u8> {
         row.pass_from.0.cast_unsigned(),
         row.pass_until.0.cast_unsigned(),
     ]);
-    value[0] = TABLE_VERSION;
+    value[0] = COMPACTION_VERSION;
     value
 }
 
-/// Decodes [`table`].
-pub(crate) fn decode_table(value: &[u8]) -> Option<TableRow> {
+/// Decodes [`compaction`].
+pub(crate) fn decode_compaction(value: &[u8]) -> Option<CompactionRow> {
     let words = match value.split_first()? {
-        (&TABLE_VERSION, words) => unjoin(words)?,
+        (&COMPACTION_VERSION, words) => unjoin(words)?,
         (&VERSION, words) => from_earlier(unjoin(words)?),
         _ => return None,
     };
-    let [flags, area, index_from, built_to, term, index, settled, position, rest @ ..] = words;
+    let [flags, area, index_from, built_to, term, index, compacted_end, position, rest @ ..] =
+        words;
     let [bytes, max_timestamp, marked, horizon, staged, staged_bytes, rest @ ..] = rest;
     let [staged_max_timestamp, pass_from, pass_until] = rest;
     let offset = |word: u64| Offset(word.cast_signed());
-    Some(TableRow {
+    Some(CompactionRow {
         keyed: flags & 1 != 0,
         staging: flags & 2 != 0,
         area: u32::try_from(area).ok()?,
         index_from: offset(index_from),
         built_to: offset(built_to),
-        settled_upto: LogId { term: Term(term), index: Index(index) },
-        settled: offset(settled),
+        compacted_upto: LogId { term: Term(term), index: Index(index) },
+        compacted_end: offset(compacted_end),
         position,
         bytes,
         max_timestamp: max_timestamp.cast_signed(),
@@ -245,12 +246,12 @@ pub(crate) fn decode_table(value: &[u8]) -> Option<TableRow> {
     })
 }
 
-/// Whether the row of a table is of format 3.
-pub(crate) fn is_early_table(value: &[u8]) -> bool {
+/// Whether a compaction row is of format 3.
+pub(crate) fn is_early_compaction(value: &[u8]) -> bool {
     value.first() == Some(&VERSION)
 }
 
-/// The words of a table's row, from those of its first version.
+/// The words of a compaction row, from those of its first version.
 fn from_earlier(words: [u64; 14]) -> [u64; 17] {
     // No row was left of a record that had gone, as if every pass had ended.
     let mut all = [0; 17];
@@ -507,7 +508,7 @@ mod tests {
             decode_segment(Index(position), value).is_some(),
             decode_sparse(position, value).is_some(),
             decode_bucket(value).is_some(),
-            decode_table(value).is_some(),
+            decode_compaction(value).is_some(),
             decode_truncated(value).is_some(),
             decode_aborted(position, value).is_some(),
         ]
@@ -556,8 +557,8 @@ mod tests {
             let row = (RetentionClass(class), replica);
             prop_assert_eq!(decode_partition(&partition(row.0, row.1)), Some(row));
             let (offset, bytes) = (first_offset, first);
-            let row = TableRow { keyed: true, area: 7, built_to: offset, bytes, ..TableRow::default() };
-            prop_assert_eq!(decode_table(&table(&row)), Some(row));
+            let row = CompactionRow { keyed: true, area: 7, built_to: offset, bytes, ..CompactionRow::default() };
+            prop_assert_eq!(decode_compaction(&compaction(&row)), Some(row));
             let row = Truncated { from: offset, until: Offset(time) };
             prop_assert_eq!(decode_truncated(&truncated(&row)), Some(row));
             let row = BucketRow { state: BucketState::Closed, created_ms: seq, bytes: first };
@@ -566,14 +567,19 @@ mod tests {
     }
 
     #[test]
-    fn a_tables_row_of_format_3_is_still_read() {
+    fn a_compaction_row_of_format_3_is_still_read() {
         for (staging, staged_max_timestamp) in [(false, -1), (true, i64::MAX)] {
-            let row = TableRow { staging, staged_max_timestamp, bytes: 9, ..TableRow::default() };
-            let mut value = table(&row);
+            let row = CompactionRow {
+                staging,
+                staged_max_timestamp,
+                bytes: 9,
+                ..CompactionRow::default()
+            };
+            let mut value = compaction(&row);
             value[0] = VERSION;
             value.truncate(1 + 14 * 8);
-            assert_eq!(decode_table(&value), Some(row));
-            assert!(is_early_table(&value) && !is_early_table(&table(&row)));
+            assert_eq!(decode_compaction(&value), Some(row));
+            assert!(is_early_compaction(&value) && !is_early_compaction(&compaction(&row)));
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Makes a damaged store open again, with every record that can still be read.
 //!
 //! RocksDB's files come first, by the least invasive remedy that works: a new `CURRENT`, a corrected bit, a WAL without its damaged
-//! records (`wal.rs`), a MANIFEST without the damaged SST files (`tables.rs`), or a new MANIFEST (`manifest.rs`). Lost entries are
+//! records (`wal.rs`), a MANIFEST without the damaged SST files (`sst_files.rs`), or a new MANIFEST (`manifest.rs`). Lost entries are
 //! then restored from their other copies (`copies.rs`, `originals.rs`), and the rest become faults (`holes.rs`, `compacted.rs`). If `meta` may
 //! lack rows, it is derived from the entries (`buckets.rs`, `runs.rs`, `logs.rs`, `aborted_index.rs`).
 //!
@@ -23,7 +23,7 @@ mod notes;
 mod originals;
 mod outcome;
 mod runs;
-mod tables;
+mod sst_files;
 mod wal;
 
 use std::collections::BTreeSet;
@@ -173,7 +173,7 @@ fn repair_files(dir: &Path, mode: Mode, damage: &mut Damage) -> Result<()> {
     // Damage to SST files can hide damage to the WAL, and the other way around.
     let is_rewritten = rewrite_wal(dir, mode, &mut findings, damage)?;
     let reads_entries = mode == Mode::Operator || damage.is_unknown || salvage::awaits_salvage(dir);
-    if tables::repair(dir, reads_entries, damage)? {
+    if sst_files::repair(dir, reads_entries, damage)? {
         findings = examine(dir, damage)?;
         if !is_rewritten {
             rewrite_wal(dir, mode, &mut findings, damage)?;
@@ -251,7 +251,7 @@ fn find_damaged_batches(dir: &Path, damage: &mut Damage) -> Result<()> {
 fn repair_rows(dir: &Path, mode: Mode, damage: &mut Damage) -> Result<()> {
     let store = format::store(dir);
     if store.join("CURRENT").exists() {
-        let unlisted = preflight::unlisted_tables(dir, &Db::open_read_only(dir)?.0)?;
+        let unlisted = preflight::unlisted_ssts(dir, &Db::open_read_only(dir)?.0)?;
         preflight::keep_wal_and(dir, &unlisted)?;
     }
     let (db, families) = Db::open_repaired(dir, damage.is_unknown)?;
@@ -259,7 +259,7 @@ fn repair_rows(dir: &Path, mode: Mode, damage: &mut Damage) -> Result<()> {
         recovery::replay(&db, true)?;
     }
     recovery::allow_replay(dir, false)?;
-    tables::restore_salvaged(&db, damage)?;
+    sst_files::restore_salvaged(&db, damage)?;
     let buckets = buckets::gather(&db, &families)?;
     // Missing and truncated payload files get their length back, as a hole.
     for shortfall in
@@ -299,13 +299,13 @@ fn repair_logs(
     if damage.has_exact_meta() {
         let mut affected = buckets.to_vec();
         affected.retain(|id| {
-            mode == Mode::Operator || damage.lacks_table(*id) || damage.payloads.contains(id)
+            mode == Mode::Operator || damage.lacks_sst(*id) || damage.payloads.contains(id)
         });
         let (scan, mut open_ended) = (Scan::of(db, affected)?, BTreeSet::new());
         for (id, ..) in partitions(db)? {
             let outline = Outline::read(db, id)?.checked(&scan);
             outline.mend(db, &scan)?;
-            if outline.open_end().is_some_and(|bucket| damage.lacks_table(bucket)) {
+            if outline.open_end().is_some_and(|bucket| damage.lacks_sst(bucket)) {
                 open_ended.insert(id);
             }
         }

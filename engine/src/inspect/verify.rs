@@ -1,14 +1,14 @@
 //! Reads every row, block and entry of a stopped store and says what does not agree.
 //!
 //! Two passes: the rows of `meta`, then every bucket from end to end, dead entries included, so that every block of
-//! every table and every live batch in its payload file is read and its checksum compared.
+//! every SST file and every live batch in its payload file is read and its checksum compared.
 //! The live entries of a partition must follow each other without a gap
-//! over all its buckets, in index, offset and term, and be where the sparse index says. Then what logs are as tables
-//! (`verify/table.rs`).
+//! over all its buckets, in index, offset and term, and be where the sparse index says. Then the compacted parts and key indexes
+//! (`verify/compaction.rs`).
 //!
 //! Invariant: one damaged place is one problem; reading goes on behind it.
 
-mod table;
+mod compaction;
 mod transactions;
 
 use std::collections::{BTreeMap, HashMap};
@@ -21,7 +21,7 @@ use crate::encoding::entry::{EntryKind, Epoch};
 use crate::encoding::faults::{EndRow, Faults};
 use crate::encoding::keys::{self, BucketId, DATA_KEY_BYTES, Tag};
 use crate::encoding::record::{self, Body, Head};
-use crate::encoding::rows::{self, PurgedRow, Segment, TableRow};
+use crate::encoding::rows::{self, CompactionRow, PurgedRow, Segment};
 use crate::error::Result;
 use crate::ids::{Index, Offset, PartitionId, Term};
 use crate::store::db::DBRawIterator;
@@ -55,7 +55,7 @@ pub struct Report {
     pub entries: u64,
     /// Bytes of entries.
     pub bytes: u64,
-    /// Settled batches of compacted topics.
+    /// Batches in the compacted parts of logs.
     pub settled: u64,
     /// Rows of key indexes, marks included.
     pub keys: u64,
@@ -93,7 +93,7 @@ struct Rows {
     /// Base offset by index.
     sparse: BTreeMap<Index, i64>,
     log_start: Offset,
-    table: TableRow,
+    compaction: CompactionRow,
     /// Records that were found to have their row in the key index.
     entered: u64,
     /// From where transactional batches have no rows in the key index.
@@ -107,7 +107,7 @@ impl Rows {
     /// The offset from which rows of the aborted-transaction index count.
     fn floor(&self) -> Offset {
         let purged = self.purged.map_or(Offset(0), |row| row.next_offset);
-        self.log_start.max(self.table.settled).max(purged)
+        self.log_start.max(self.compaction.compacted_end).max(purged)
     }
 }
 
@@ -143,7 +143,7 @@ impl Store {
             verify.bucket(bucket, total)?;
         }
         verify.aborted_rows();
-        verify.settled();
+        verify.compacted();
         verify.key_rows();
         verify.chains();
         (verify.progress)(total, total);
@@ -234,7 +234,7 @@ impl<P: FnMut(u64, u64)> Verify<'_, P> {
             }
             Tag::Purged => rows.purged = Some(rows::decode_purged(value)?),
             Tag::LogStart => rows.log_start = rows::decode_offset(value)?,
-            Tag::Table => rows.table = rows::decode_table(value)?,
+            Tag::Compaction => rows.compaction = rows::decode_compaction(value)?,
             Tag::Truncated => drop(rows::decode_truncated(value)?),
             Tag::Committed | Tag::Checkpoint | Tag::Vote => drop(rows::decode_opaque(value)?),
         }

@@ -39,7 +39,7 @@ pub(crate) struct Rows<'a> {
 }
 
 impl<'a> Rows<'a> {
-    /// The caller has reserved the bucket's tables.
+    /// The caller has reserved the bucket's SST files.
     pub(crate) fn new(
         walk: &'a Walk<'a>,
         db: &'a Db,

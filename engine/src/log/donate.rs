@@ -109,7 +109,7 @@ impl PartitionLog {
         let Some((segment, ..)) = self.partition.parts(index, end).into_iter().next() else {
             return Ok(None);
         };
-        let _tables = db.reserve_tables(segment.bucket)?;
+        let _sst_files = db.reserve_ssts(segment.bucket)?;
         let mut rows = Rows::new(&walk, &db, segment.bucket, index..end);
         let Some(head) = rows.advance()?.filter(|head| head.kind == EntryKind::Batch) else {
             return Ok(None);
@@ -148,7 +148,7 @@ impl PartitionLog {
     fn donate_stored(&self, generation: u64, end: Index, out: &mut Collected) -> Result<()> {
         let (walk, db) = (self.walk(generation, out.bytes_left), self.handle.core.read()?);
         for (segment, from, to) in self.partition.parts(out.next, end) {
-            let _tables = db.reserve_tables(segment.bucket)?;
+            let _sst_files = db.reserve_ssts(segment.bucket)?;
             let mut rows = Rows::new(&walk, &db, segment.bucket, from..to);
             while let Some(head) = rows.advance()? {
                 let payload = rows.intact_payload(&head)?;

@@ -25,7 +25,7 @@ impl PartitionLog {
         let (state, after) = (self.state(), |id: Option<LogId>| id.map_or(0, |id| id.index.0 + 1));
         let (mut from, unpurged) = (state.log_start_offset, after(state.purged));
         let compacted = self.settled().filter(|_| first.0 < unpurged.max(1));
-        let compacted = compacted.map_or(from, |settled| settled.next_offset);
+        let compacted = compacted.map_or(from, |part| part.next_offset);
         while from < compacted {
             let found = self.settled_batches(from, compacted, READ_BYTES)?;
             found.iter().try_for_each(&mut each)?;

@@ -13,10 +13,10 @@ use super::PartitionLog;
 use super::locate::{Met, proceed};
 use super::restore::{Sealed, fits};
 use crate::encoding::batch::Marker;
+use crate::encoding::compaction::row::{self, RowKey};
 use crate::encoding::entry::{Aborted, Entry, EntryKind};
 use crate::encoding::faults::Fault;
 use crate::encoding::keys::{self, Tag};
-use crate::encoding::table::row::{self, RowKey};
 use crate::encoding::{batch, rows};
 use crate::error::Result;
 use crate::ids::{Index, Offset, Term};
@@ -70,7 +70,7 @@ fn placeholders(term: Term, lost: Fault, aborted: &[Aborted]) -> impl Iterator<I
 
 /// The offsets of the placeholders in `run` that have rows in the key index.
 fn indexed_offsets(state: &State, run: &[Sealed]) -> Vec<Range<Offset>> {
-    let lost = run.iter().filter(|sealed| state.table.keyed && sealed.is_placeholder());
+    let lost = run.iter().filter(|sealed| state.compaction.keyed && sealed.is_placeholder());
     let mut ranges: Vec<_> = lost
         .map(|sealed| sealed.head.base_offset.max(state.floor())..sealed.head.next_offset())
         .filter(|offsets| !offsets.is_empty())
@@ -145,7 +145,8 @@ impl PartitionLog {
             return Ok(Vec::new());
         };
         let state = self.partition.live()?;
-        let (indexed, settled) = (indexed_offsets(&state, run), state.table.settled);
+        let (indexed, compacted_end) =
+            (indexed_offsets(&state, run), state.compaction.compacted_end);
         drop(state);
         let mut changes = Vec::new();
         for offsets in indexed {
@@ -153,7 +154,7 @@ impl PartitionLog {
         }
         let db = self.handle.core.read()?;
         let mut sparse = SparseIndex::new(&db, self.id());
-        let mut next = sparse.ceiling(Offset(first.head.base_offset.max(settled).0 + 1))?;
+        let mut next = sparse.ceiling(Offset(first.head.base_offset.max(compacted_end).0 + 1))?;
         while let Some(row) = next
             && let Some(sealed) =
                 run.get(run.partition_point(|sealed| sealed.head.index < row.index))
@@ -190,7 +191,7 @@ impl PartitionLog {
         let offsets = indexed_offsets(state, run);
         state.truncated.add(offsets.first()?.start, offsets.last()?.end);
         // The cleaner's survey has counted on them too.
-        state.table_epoch += 1;
+        state.compaction_epoch += 1;
         self.handle.core.starts.truncate(self.id(), state.truncated);
         let (key, value) =
             (keys::one(Tag::Truncated, self.id()), rows::truncated(&state.truncated));

@@ -12,8 +12,8 @@ use crate::encoding::keys::{self, Tag};
 use crate::encoding::rows;
 use crate::error::{Error, Result};
 use crate::ids::{Index, Offset, PartitionId};
+use crate::log::compaction::committed;
 use crate::log::read::Walk;
-use crate::log::table::committed;
 use crate::log::{aborted, recovery};
 use crate::options::RetentionClass;
 use crate::state::State;
@@ -93,7 +93,7 @@ impl Handle {
             .inspect_err(|error| self.core.corrupt_reads.note_if_new(error))?;
         state.append_times = append_times;
         state.aborted = aborted::recover(&*self.core.read()?, id)?;
-        if state.table.keyed {
+        if state.compaction.keyed {
             state.unindexed = committed::recover(&*self.core.read()?, state.area(id), state.end)?;
             self.core.starts.set(id, state.bounds());
         }
@@ -152,9 +152,9 @@ impl Handle {
             return Ok(None);
         };
         let segments = recovery::segments(&*self.core.read()?, id).unwrap_or_default();
-        // It may have been a table, too: all rows of one go.
+        // It may have had a key index, too: all rows of one go.
         let mut state = State::new();
-        state.table.keyed = true;
+        state.compaction.keyed = true;
         state.aborted = Cache::with_rows_below(Offset(i64::MAX));
         Ok(Some(Arc::new(Partition::new(id, kind, state, segments))))
     }

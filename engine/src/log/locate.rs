@@ -65,7 +65,7 @@ impl Walk<'_> {
             return start;
         }
         // The rows below the compacted offset describe compacted batches.
-        let from = start.first_offset.max(self.partition.state.lock().table.settled);
+        let from = start.first_offset.max(self.partition.state.lock().compaction.compacted_end);
         let row = SparseIndex::new(db, self.partition.id)
             .last_where(from, until, |row| row.index <= index);
         let row = row.ok().flatten().filter(|row| row.offset >= from && row.index > start.first);
@@ -89,7 +89,7 @@ impl Walk<'_> {
         {
             let Segment { first: mut index, first_offset: mut offset, mut position, bucket } =
                 self.anchor(&db, start, range.start, end_offset);
-            let _tables = db.reserve_tables(bucket)?;
+            let _sst_files = db.reserve_ssts(bucket)?;
             let mut rows = Rows::new(self, &db, bucket, index..end);
             while index < end.min(range.end) {
                 let head = rows.advance()?;

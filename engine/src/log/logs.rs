@@ -57,7 +57,7 @@ impl Engine {
     pub fn set_node_value(&self, key: &str, value: &[u8]) -> Result<()> {
         let core = &self.handle.core;
         let op = Op::Node { key: keys::node(key), value: rows::opaque(value) };
-        core.room.take(value.len())?;
+        core.queue_budget.take(value.len())?;
         self.through_writer(op, value.len())?;
         if identity::includes(key) {
             identity::mirror(&*core.read()?);
@@ -99,7 +99,7 @@ impl Engine {
         Ok(found)
     }
 
-    /// Does what belongs to no partition, durable on return; `bytes` of room have been taken for it.
+    /// Does what belongs to no partition, durable on return; `bytes` of the queue budget have been taken for it.
     pub(crate) fn through_writer(&self, op: Op, bytes: usize) -> Result<()> {
         log::wait(|done| {
             let command = Command::of_node(op, bytes, Some(Completion::Callback(done)));

@@ -39,7 +39,7 @@ pub(crate) enum Want {
     Stop,
 }
 
-/// The most that is read from a table at once, beside the block that is asked for: a sync waits for it.
+/// The most that is read from an SST file at once, beside the block that is asked for: a sync waits for it.
 pub(crate) const READ_AT_ONCE_MAX: usize = 512 << 10;
 
 /// One read of one log.
@@ -48,7 +48,7 @@ pub(crate) struct Walk<'a> {
     pub(crate) partition: &'a Arc<Partition>,
     /// The generation in which `start` was found.
     pub(crate) generation: u64,
-    /// What the read is likely to take: as much is read from a table at once behind the block that is asked for, up to
+    /// What the read is likely to take: as much is read from an SST file at once behind the block that is asked for, up to
     /// the read's end.
     pub(crate) bytes: usize,
     /// Whether the tail cache serves entries that are written, and data blocks enter the block cache. Index blocks always do.
@@ -242,8 +242,8 @@ impl<'a> Walk<'a> {
             if from != at {
                 return Err(self.partition.corrupt(at, "segment directory (gap)"));
             }
-            // In this order: a read that holds tables may wait at the gate again.
-            let _tables = db.reserve_tables(segment.bucket)?;
+            // In this order: a read that holds SST files may wait at the gate again.
+            let _sst_files = db.reserve_ssts(segment.bucket)?;
             let mut place = self.core.read_gate.enter(self.bytes.min(READ_AT_ONCE_MAX));
             let mut unread = Unread::default();
             let next =

@@ -13,7 +13,7 @@ use crate::encoding::entry::{EntryKind, Epoch, LogId};
 use crate::encoding::faults::{EndRow, Faults};
 use crate::encoding::keys::{self, Tag};
 use crate::encoding::record::{self, Body, Head};
-use crate::encoding::rows::{self, Segment, TableRow, Truncated};
+use crate::encoding::rows::{self, CompactionRow, Segment, Truncated};
 use crate::error::{Error, Result};
 use crate::ids::{Index, Offset, PartitionId, Term};
 use crate::options::RetentionClass;
@@ -77,7 +77,7 @@ pub(crate) fn find(db: &Db, id: PartitionId) -> Result<Found> {
     let first = segments.first().map(|segment| segment.first);
     let vote = opaque(db, id, Tag::Vote)?;
     let committed = opaque(db, id, Tag::Committed)?;
-    let (table, truncated) = table(db, id)?;
+    let (compaction, truncated) = compaction(db, id)?;
     let savings = db.row(&keys::one(Tag::Savings, id))?;
     Ok(Found {
         faults,
@@ -91,7 +91,7 @@ pub(crate) fn find(db: &Db, id: PartitionId) -> Result<Found> {
         first,
         last,
         segments,
-        table,
+        compaction,
         truncated,
         savings: savings.and_then(|value| rows::decode_savings(&value)).unwrap_or_default(),
     })
@@ -115,9 +115,9 @@ fn stated_last(
     is_current.then(|| Head::ending(last, end.offset))
 }
 
-/// What the log is as a table, and what was truncated of it.
-fn table(db: &Db, id: PartitionId) -> Result<(Option<TableRow>, Option<Truncated>)> {
-    let Some(table) = db.row(&keys::one(Tag::Table, id))? else {
+/// The log's compaction state, and what was truncated of the log.
+fn compaction(db: &Db, id: PartitionId) -> Result<(Option<CompactionRow>, Option<Truncated>)> {
+    let Some(compaction) = db.row(&keys::one(Tag::Compaction, id))? else {
         return Ok((None, Some(Truncated::default())));
     };
     let truncated = match db.row(&keys::one(Tag::Truncated, id))? {
@@ -125,11 +125,11 @@ fn table(db: &Db, id: PartitionId) -> Result<(Option<TableRow>, Option<Truncated
             let truncated = rows::decode_truncated(&value);
             Some(truncated.ok_or_else(|| corrupt(id, Index(0), "truncation row"))?)
         }
-        None => (!rows::is_early_table(&table)).then(Truncated::default),
+        None => (!rows::is_early_compaction(&compaction)).then(Truncated::default),
     };
-    let table =
-        rows::decode_table(&table).ok_or_else(|| corrupt(id, Index(0), "compaction state row"))?;
-    Ok((Some(table), truncated))
+    let compaction = rows::decode_compaction(&compaction)
+        .ok_or_else(|| corrupt(id, Index(0), "compaction state row"))?;
+    Ok((Some(compaction), truncated))
 }
 
 /// The leader epoch rows of a log.
@@ -174,7 +174,7 @@ fn rows_of<T>(
     Ok(found)
 }
 
-/// Read at once of a bucket's table: what lies behind the last row of the offset index is little more.
+/// Read at once of a bucket's SST file: what lies behind the last row of the offset index is little more.
 const READ_AT_ONCE: usize = 256 << 10;
 /// Where looking forwards is given up: rows of the offset index are missing.
 const LOOK_BYTES_MAX: usize = 32 << 20;
@@ -193,7 +193,7 @@ fn last_entry(
         let family = db
             .bucket(segment.bucket)
             .ok_or_else(|| corrupt(id, segment.first, "bucket (missing)"))?;
-        let _tables = db.reserve_tables(segment.bucket)?;
+        let _sst_files = db.reserve_ssts(segment.bucket)?;
         let first = first_kept.max(segment.first);
         // Behind it the bucket may hold what was copied from elsewhere, or another segment.
         let end = match segments.get(at + 1) {
@@ -209,7 +209,7 @@ fn last_entry(
         if let Some((index, value)) = last_behind(db, &family, options(), id, near.max(first)) {
             return check_last(id, index, &value).map(Some);
         }
-        // Backwards: a block of every table of the bucket is read.
+        // Backwards: a block of every SST file of the bucket is read.
         let mut options = options();
         options.set_total_order_seek(true);
         let mut iterator = db.raw().raw_iterator_cf_opt(&family, options);
@@ -224,7 +224,7 @@ fn last_entry(
     Ok(None)
 }
 
-/// The last entry within the bounds of `options`, looked for from `near` on: most tables that hold only what lies
+/// The last entry within the bounds of `options`, looked for from `near` on: most SST files that hold only what lies
 /// before it are not read. `None` when there is none, it is too far, or something on the way cannot be read.
 fn last_behind(
     db: &Db,

@@ -11,8 +11,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use super::PartitionLog;
+use super::compaction::compacted_part::is_empty;
 use super::logs::Engine;
-use super::table::settled::is_empty;
 use crate::encoding::entry::Entry;
 use crate::error::Result;
 use crate::ids::Offset;
@@ -120,7 +120,7 @@ impl PartitionLog {
     }
 
     /// Reads batches into the read cache, where they stay until they are served: for two seconds at least, and for up to
-    /// a minute while the cache has room. The caller limits [`PartitionLog::prefetched_bytes`].
+    /// a minute while the cache has space. The caller limits [`PartitionLog::prefetched_bytes`].
     ///
     /// # Errors
     /// As [`PartitionLog::read`].
@@ -171,7 +171,7 @@ impl PartitionLog {
 
     pub(super) fn version(&self, state: &State) -> Version {
         // Each of them only grows.
-        let changes = state.generation + state.table_epoch + state.revision;
+        let changes = state.generation + state.compaction_epoch + state.revision;
         Version { log: self.partition.serial, changes }
     }
 

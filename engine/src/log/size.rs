@@ -12,8 +12,8 @@ use crate::encoding::entry::EntryKind;
 use crate::encoding::record::RECORD_HEADER_BYTES;
 use crate::error::Result;
 use crate::ids::{Index, Offset};
+use crate::log::compaction::compacted_part::CompactedStart;
 use crate::log::read::Want;
-use crate::log::table::settled::SettledStart;
 use crate::log::{self, PartitionLog, SCAN_BYTES};
 use crate::state::command::Op;
 use crate::state::sparse::SparseIndex;
@@ -31,7 +31,7 @@ pub struct LogSize {
 /// The positions between which a log lies.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Extent {
-    /// Of the batch that holds the log start, or of the first that is not settled.
+    /// Of the batch that holds the log start, or of the first that is not compacted.
     pub(crate) start: u64,
     /// Of the next batch.
     pub(crate) end: u64,
@@ -54,13 +54,20 @@ impl PartitionLog {
     /// [`crate::Error::Corrupt`], [`crate::Error::Storage`], [`crate::Error::Deleted`].
     pub fn size(&self) -> Result<LogSize> {
         let Extent { start, end, stored } = self.extent()?;
-        let settled = {
+        let compacted_bytes = {
             let state = self.partition.live()?;
-            if state.log_start < state.table.settled { state.table.bytes } else { 0 }
+            if state.log_start < state.compaction.compacted_end {
+                state.compaction.bytes
+            } else {
+                0
+            }
         };
         let behind = end.saturating_sub(start);
         let stored_bytes = stored.map_or(0, |stored| end.saturating_sub(stored)).max(behind);
-        Ok(LogSize { live_bytes: settled + behind, stored_bytes: settled + stored_bytes })
+        Ok(LogSize {
+            live_bytes: compacted_bytes + behind,
+            stored_bytes: compacted_bytes + stored_bytes,
+        })
     }
 
     /// As [`PartitionLog::size`], after compression at rest. The saving is an average over the log, so this is an estimate once
@@ -122,26 +129,26 @@ impl PartitionLog {
     /// # Errors
     /// As [`PartitionLog::size`].
     pub fn start_by_size(&self, kept_bytes: u64, until: Offset) -> Result<Option<Offset>> {
-        self.trim_settled()?;
+        self.trim_compacted()?;
         let mut excess = self.size()?.live_bytes.saturating_sub(kept_bytes);
-        let within = self.settled_start(until, |head| {
+        let within = self.compacted_start(until, |head| {
             let bytes = u64::try_from(head.payload_bytes).unwrap_or(u64::MAX);
             let goes = bytes <= excess;
             excess = excess.saturating_sub(bytes);
             goes
         })?;
-        let settled = match within {
-            SettledStart::Within(start) => return Ok(start),
-            SettledStart::Behind(end) => end,
+        let compacted_end = match within {
+            CompactedStart::Within(start) => return Ok(start),
+            CompactedStart::Behind(end) => end,
         };
         let limit = self.totals()?.position.checked_sub(kept_bytes);
-        let Some(limit) = limit else { return Ok(settled) };
+        let Some(limit) = limit else { return Ok(compacted_end) };
         if kept_bytes == 0 {
             let log_start = self.partition.live()?.log_start;
             return Ok((until > log_start).then_some(until));
         }
         let row = self.last_row(until, |row| row.position <= limit)?;
-        Ok(row.map(|row| row.offset).or(settled))
+        Ok(row.map(|row| row.offset).or(compacted_end))
     }
 
     /// The last row of the sparse index behind the log start, up to `until`, for which `holds`.

@@ -22,7 +22,7 @@ const SCANS_MAX: usize = 64;
 /// The active segment of one log, kept up to date by [`PartitionLog::roll_segments`].
 #[derive(Debug, Clone, Copy, Default)]
 pub struct ActiveSegment {
-    /// The table epoch that this was computed for; `None` before the first use.
+    /// The compaction epoch that this was computed for; `None` before the first use.
     epoch: Option<u64>,
     start: Offset,
     /// Byte position and largest timestamp of its first batch; `None` while it is empty.
@@ -94,8 +94,8 @@ impl PartitionLog {
         for _ in 0..SCANS_MAX {
             let state = self.partition.live()?;
             // A pass that was interrupted had found everything below its bound cleanable.
-            let floor = state.floor().max(state.table.bound());
-            let (epoch, generation) = (state.table_epoch, state.generation);
+            let floor = state.floor().max(state.compaction.bound());
+            let (epoch, generation) = (state.compaction_epoch, state.generation);
             let until = until.min(state.end);
             drop(state);
             segment.start = segment.start.max(floor);

@@ -173,10 +173,10 @@ impl Copier<'_> {
         let name = manifest.file_name().unwrap_or_default().display();
         write_synced(&store.join("CURRENT"), format!("{name}\n").as_bytes())?;
         let manifest = Manifest::read(&store)?;
-        let tables = manifest.table_files().map(|(path, bytes)| (in_store(&path), bytes));
+        let sst_files = manifest.sst_sizes().map(|(path, bytes)| (in_store(&path), bytes));
         let payloads =
             moment.payloads.iter().map(|(id, bytes)| (Payloads::name(*id).into(), *bytes));
-        Ok(tables.chain(payloads).collect())
+        Ok(sst_files.chain(payloads).collect())
     }
 
     /// Copies the first `bytes` of a file. Holes stay holes.

@@ -1,37 +1,37 @@
-//! Cleaning: the next entries become settled batches without the records that later ones supersede, and settled batches lose
+//! Cleaning: the next entries become compacted batches without the records that later ones supersede, and compacted batches lose
 //! those that have been superseded since.
 //!
 //! Which records are superseded the key index says: the newest row of a record's key below the bound is another one's. So
 //! what a step costs follows from what it reads, never from how many keys there are.
 //!
 //! - A *survey* reads rows in their order, so that few keys must be looked up one by one. It marks the superseded records that
-//!   it has no room to remember.
-//! - *Settling* reads entries in order, but for batches that are known to have none that stays. A record whose key has a
-//!   newer one below the bound does not become settled. One that is the newest does, and the one of its key that was settled by an
+//!   it has no memory to remember.
+//! - *Compacting* reads entries in order, but for batches that are known to have none that stays. A record whose key has a
+//!   newer one below the bound does not enter the compacted part. One that is the newest does, and the one of its key that was compacted by an
 //!   earlier pass is *marked*.
 //! - *Sweeping* goes through the marks in the order of offsets and writes the batches they lie in without the records.
 //!
 //! A step is one batch of RocksDB, so a crash leaves it done or not begun, and what comes back is consistent either way. A *pass*
-//! is what is settled by one bound; once begun, it goes on with that.
+//! is what is compacted by one bound; once begun, it goes on with that.
 //!
-//! Nobody deletes the rows of records that go, which would cost as much as entering them: below what is settled only the newest row
+//! Nobody deletes the rows of records that go, which would cost as much as entering them: below what is compacted only the newest row
 //! of a key counts, and compaction drops the others (`starts.rs`).
 //!
 //! Invariants:
 //! - A record is only taken away when a newer one of its key lies below the bound, or it is a tombstone whose time is over and
-//!   nothing older of its key is left, or it is aborted. No aborted or undecided record is ever settled. For markers see `markers.rs`.
+//!   nothing older of its key is left, or it is aborted. No aborted or undecided record ever enters the compacted part. For markers see `markers.rs`.
 //! - Base offset, last offset, epoch, producer, codec and the records that stay are as they were.
-//! - Every settled record has its row, the newest of its key below the bound, or a mark.
+//! - Every compacted record has its row, the newest of its key below the bound, or a mark.
 //!
 //! Sources: Kafka's log compaction (documentation, "Log Compaction"), KIP-58, KIP-354.
 
 mod ahead;
+mod compact;
 mod marks;
-mod settle;
 mod spill;
 mod sweep;
 
-use crate::encoding::table::{CleanRules, CleanStep, Cleanliness, KeyIndex, readiness};
+use crate::encoding::compaction::{CleanRules, CleanStep, Cleanliness, KeyIndex, readiness};
 use crate::error::{Error, Result};
 use crate::ids::Offset;
 use crate::log::PartitionLog;
@@ -44,7 +44,7 @@ const WRITTEN_BYTES: usize = 512 << 10;
 const ROWS_MAX: usize = 4096;
 
 impl CleanRules {
-    /// When a tombstone that is settled now may go.
+    /// When a tombstone that is compacted now may go.
     fn horizon(&self) -> i64 {
         self.now_ms.saturating_add(self.delete_retention_ms.max(0))
     }
@@ -68,7 +68,7 @@ impl PartitionLog {
     pub fn cleanliness(&self, until: Offset) -> Result<Cleanliness> {
         let extent = self.extent()?;
         let state = self.partition.live()?;
-        let (table, floor, end) = (state.table, state.floor(), state.end);
+        let (compaction, floor, end) = (state.compaction, state.floor(), state.end);
         drop(state);
         let position = match until {
             until if until >= end => extent.end,
@@ -77,10 +77,10 @@ impl PartitionLog {
         };
         let oldest = if floor < until { self.oldest_dirty(floor, until)? } else { None };
         Ok(Cleanliness {
-            settled_bytes: table.bytes,
+            settled_bytes: compaction.bytes,
             dirty_bytes: position.saturating_sub(extent.start),
-            marked: table.marked,
-            next_horizon_ms: table.horizon,
+            marked: compaction.marked,
+            next_horizon_ms: compaction.horizon,
             oldest_dirty_ms: oldest.unwrap_or(-1),
         })
     }
@@ -97,7 +97,7 @@ impl PartitionLog {
         Ok(timestamp)
     }
 
-    /// Cleans a little more, durable on return: the next part of what is not settled, and once all is, the settled records
+    /// Cleans a little more, durable on return: the next part of what is not compacted, and once all is, the compacted records
     /// that are superseded. To be called again, with the same `until` and for no other log in between, until
     /// [`CleanStep::is_finished`]. Stops before any transactional batch that [`PartitionLog::index_committed`] has not passed. Reads
     /// the disk.
@@ -122,7 +122,7 @@ impl PartitionLog {
         self.check_open()?;
         let _maintaining = self.partition.maintaining.lock();
         let state = self.partition.live()?;
-        if readiness(&state.table, state.log_start) != KeyIndex::Ready
+        if readiness(&state.compaction, state.log_start) != KeyIndex::Ready
             || !state.faults.compacted.is_empty()
         {
             return Err(Error::NotKeyed(self.id()));
@@ -141,13 +141,13 @@ impl PartitionLog {
         self.next_step(&view, rules, survey)
     }
 
-    /// Where the pass ends that is under way or begins; at what is settled when nothing may be settled now.
+    /// Where the pass ends that is under way or begins; at what is compacted when nothing may be compacted now.
     fn pass_until(&self, view: &View, survey: &Survey) -> Result<Offset> {
-        let (settled, until) = (view.table.settled, view.table.pass_until);
+        let (compacted_end, until) = (view.compaction.compacted_end, view.compaction.pass_until);
         if view.floor() < until {
-            return Ok(if until <= view.until { until } else { settled });
+            return Ok(if until <= view.until { until } else { compacted_end });
         }
-        if survey.is_of(&self.partition, view) || view.until <= settled {
+        if survey.is_of(&self.partition, view) || view.until <= compacted_end {
             return Ok(view.until);
         }
         // Where a batch begins, so that the pass can come to its end: nearly always there already.
@@ -157,7 +157,7 @@ impl PartitionLog {
     }
 
     fn next_step(&self, view: &View, rules: &CleanRules, mut survey: Survey) -> Result<CleanStep> {
-        if view.table.settled < view.until {
+        if view.compaction.compacted_end < view.until {
             if !survey.is_of(&self.partition, view) {
                 survey = Survey::begin(&self.partition, view);
             }
@@ -170,7 +170,7 @@ impl PartitionLog {
             }
             let index_bytes = survey.read(&*self.handle.core.read()?, view, rules.bytes_max / 4)?;
             let step = match survey.has_ended() {
-                true => self.settle_more(view, rules, &survey.fates)?,
+                true => self.compact_more(view, rules, &survey.fates)?,
                 false => Some(CleanStep::default()),
             };
             if let Some(step) = step {
@@ -178,12 +178,12 @@ impl PartitionLog {
                 return Ok(CleanStep { index_bytes, ..step });
             }
         }
-        if view.table.settled > rules.until {
+        if view.compaction.compacted_end > rules.until {
             // A replica that was restarted may know less to be committed than it has cleaned: of what lies behind that, nobody can
             // say which batches must stay.
             return Ok(CleanStep { is_finished: true, ..CleanStep::default() });
         }
-        // Nothing is left to be settled.
+        // Nothing is left to be compacted.
         self.sweep(view, rules)
     }
 }

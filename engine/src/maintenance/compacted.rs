@@ -20,14 +20,14 @@ use bytes::Bytes;
 
 use self::narrow::Judge;
 use crate::encoding::batch;
+use crate::encoding::compaction::{KeyIndex, readiness};
 use crate::encoding::entry::Entry;
 use crate::encoding::offset_sum::OffsetSum;
-use crate::encoding::table::{KeyIndex, readiness};
 use crate::error::{Error, Result};
 use crate::ids::{Offset, Term};
 use crate::log::PartitionLog;
-use crate::log::table::maintain::Step;
-use crate::log::table::settled::{self, Batches};
+use crate::log::compaction::compacted_part::{self, Batches};
+use crate::log::compaction::maintain::Step;
 use crate::state::command::{Home, RowChange};
 use crate::state::view::View;
 
@@ -58,7 +58,7 @@ pub struct CompactedRepair {
 }
 
 fn has_index(view: &View) -> bool {
-    readiness(&view.table, view.log_start) == KeyIndex::Ready
+    readiness(&view.compaction, view.log_start) == KeyIndex::Ready
 }
 
 fn overlaps(faults: &[Range<Offset>], offsets: &Range<Offset>) -> bool {
@@ -121,7 +121,7 @@ impl PartitionLog {
                 });
             };
             let mut batches;
-            if start < view.table.settled {
+            if start < view.compaction.compacted_end {
                 (batches, end) = self.stored_batches(&view, start..end, bytes_max)?;
             } else {
                 batches = self.read(start, end, bytes_max)?;
@@ -131,7 +131,7 @@ impl PartitionLog {
             }
             if self.repair_view()?.epoch == view.epoch {
                 let batches = batches.into_iter().map(|batch| batch.payload).collect();
-                let cleaned_until = view.table.bound();
+                let cleaned_until = view.compaction.bound();
                 return Ok(CompactedRange { offsets: start..end, batches, cleaned_until });
             }
         }
@@ -152,7 +152,7 @@ impl PartitionLog {
         let mut merges = false;
         if !has_index(&view) {
             wanted.clear();
-            wanted.push(view.log_start..view.table.settled);
+            wanted.push(view.log_start..view.compaction.compacted_end);
             merges = !without(&wanted, donatable).is_empty();
         }
         if merges {
@@ -196,7 +196,7 @@ impl PartitionLog {
         offsets: Range<Offset>,
         bytes_max: usize,
     ) -> Result<(Vec<Entry>, Offset)> {
-        let (db, end) = (self.handle.core.read()?, offsets.end.min(view.table.settled));
+        let (db, end) = (self.handle.core.read()?, offsets.end.min(view.compaction.compacted_end));
         let mut batches = Batches::uncached(&db, view.area, offsets.start);
         let (mut found, mut bytes) = (Vec::new(), 0);
         while let Some((head, batch)) =
@@ -218,7 +218,7 @@ impl PartitionLog {
         let is_last = !faults.is_empty() && without(&faults, cleared).is_empty();
         if is_last {
             self.recount(view)?;
-            self.restart_index(view.table.keyed)?;
+            self.restart_index(view.compaction.keyed)?;
         }
         self.handle.core.change_faults(&self.partition, |state| {
             cleared.iter().filter(|offsets| state.faults.remove_compacted(offsets)).count() > 0
@@ -229,28 +229,30 @@ impl PartitionLog {
 
     /// Measures the compacted part again. If the log has lost its last batch, an empty one lets consumers reach the end offset.
     fn recount(&self, view: &View) -> Result<()> {
-        let (mut table, mut step) = (view.table, Step::default());
+        let (mut compaction, mut step) = (view.compaction, Step::default());
         let (mut at, mut end) = (Offset(0), view.log_start);
-        (table.bytes, table.offset_sum) = (0, OffsetSum::default());
-        while at < table.settled {
+        (compaction.bytes, compaction.offset_sum) = (0, OffsetSum::default());
+        while at < compaction.compacted_end {
             let batches;
-            (batches, at) = self.stored_batches(view, at..table.settled, SCAN_BYTES)?;
+            (batches, at) = self.stored_batches(view, at..compaction.compacted_end, SCAN_BYTES)?;
             for batch in batches {
-                table.bytes += batch.payload.len() as u64;
-                table.offset_sum.add(OffsetSum::of(Offset(batch.next_offset().0 - 1)));
-                table.max_timestamp = table.max_timestamp.max(batch.max_timestamp);
+                compaction.bytes += batch.payload.len() as u64;
+                compaction.offset_sum.add(OffsetSum::of(Offset(batch.next_offset().0 - 1)));
+                compaction.max_timestamp = compaction.max_timestamp.max(batch.max_timestamp);
                 end = end.max(batch.next_offset());
             }
         }
-        if end < table.settled && table.settled == view.until {
-            let empty = empty_batch(Offset(table.settled.0 - 1), table.settled_upto.term);
-            table.bytes += empty.len() as u64;
-            table.offset_sum.add(OffsetSum::of(Offset(table.settled.0 - 1)));
+        if end < compaction.compacted_end && compaction.compacted_end == view.until {
+            let empty =
+                empty_batch(Offset(compaction.compacted_end.0 - 1), compaction.compacted_upto.term);
+            compaction.bytes += empty.len() as u64;
+            compaction.offset_sum.add(OffsetSum::of(Offset(compaction.compacted_end.0 - 1)));
             step.rows.push(self.compacted_row(view.area, &empty, None)?.1);
         }
-        let published = step.publish(self, view.epoch, table, |state, table| {
-            (state.table.bytes, state.table.max_timestamp) = (table.bytes, table.max_timestamp);
-            state.table.offset_sum = table.offset_sum;
+        let published = step.publish(self, view.epoch, compaction, |state, compaction| {
+            (state.compaction.bytes, state.compaction.max_timestamp) =
+                (compaction.bytes, compaction.max_timestamp);
+            state.compaction.offset_sum = compaction.offset_sum;
         });
         published.map(drop)
     }
@@ -288,11 +290,11 @@ impl CompactedRepair {
         if view.epoch != self.epoch {
             return Err(self.refused("the log has changed"));
         }
-        if range.cleaned_until > committed.max(view.table.bound()) {
+        if range.cleaned_until > committed.max(view.compaction.bound()) {
             return Err(self.refused("the donor has compacted records that are not committed here"));
         }
         let published =
-            self.rows(&view, range)?.publish(&log, view.epoch, view.table, |_, _| ())?;
+            self.rows(&view, range)?.publish(&log, view.epoch, view.compaction, |_, _| ())?;
         published.ok_or_else(|| self.refused("the log has changed"))?;
         self.wanted.pop();
         self.wanted.extend((end < wanted.end).then_some(end..wanted.end));
@@ -309,7 +311,7 @@ impl CompactedRepair {
         let mut judge = Judge::new(&db, view);
         if !has_index(view) {
             let [start, end] =
-                [range.offsets.start, range.offsets.end].map(|at| view.area.settled(at));
+                [range.offsets.start, range.offsets.end].map(|at| view.area.compacted_key(at));
             step.rows.push(RowChange::DeleteRange { home: Home::Compacted, start, end });
         }
         let mut previous = Offset(-1);
@@ -320,8 +322,8 @@ impl CompactedRepair {
             }
             previous = header.last_offset();
             match judge.filter(batch)? {
-                None if !settled::is_empty(batch.len()) => step.rows.push(row),
-                Some(left) if !settled::is_empty(left.len()) => {
+                None if !compacted_part::is_empty(batch.len()) => step.rows.push(row),
+                Some(left) if !compacted_part::is_empty(left.len()) => {
                     step.rows.push(self.log.compacted_row(view.area, &left, None)?.1);
                 }
                 _ => {}

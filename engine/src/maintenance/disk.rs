@@ -41,16 +41,16 @@ use crate::log::logs::Engine;
 const LOG_TARGET: &str = "jangbu_server::resources::disk";
 /// The time between measurements, ...
 pub const PERIOD: Duration = Duration::from_millis(250);
-/// ... and while a writer waits for room.
+/// ... and while a writer waits for disk space.
 pub const RETRY: Duration = Duration::from_millis(10);
 /// Writers check at most this often whether another program has filled the disk, ...
 const CHECK_INTERVAL: Duration = Duration::from_millis(1);
 /// ... and this often while their own writes need no free space.
 const OVERWRITE_CHECK_INTERVAL: Duration = Duration::from_millis(10);
-/// How long a step of background work waits for room.
+/// How long a step of background work waits for disk space.
 pub const STEP_PATIENCE: Duration = Duration::from_millis(200);
 const STEP_BYTES_MIN: u64 = 4 << 10;
-/// The disk counts as pressed for this long after a writer found no room.
+/// The disk counts as pressed for this long after a writer found no space.
 const PRESSED_AFTER_DENIAL: Duration = Duration::from_secs(2);
 /// For this long after a release, the ballast keeps what a restart needs: the program that filled the disk may still be writing.
 const RELEASE_PAUSE: Duration = Duration::from_secs(2);
@@ -279,7 +279,7 @@ impl Budget {
         }
     }
 
-    /// Gives the engine the sizes for a volume that has grown or shrunk, once there is room to reopen it. Blocks.
+    /// Gives the engine the sizes for a volume that has grown or shrunk, once there is space to reopen it. Blocks.
     pub fn resize_engine(&self) {
         let (total, before) = (self.total_bytes(), self.engine_total.load(Ordering::Relaxed));
         let is_due = total.abs_diff(before) > before / RESIZE_PART
@@ -321,7 +321,7 @@ impl Budget {
 
     /// The space to ask for a batch in its stored form. In a `keyed` topic on a nearly full disk this decompresses it.
     pub fn cost_of(&self, batch: &[u8], keyed: bool) -> u64 {
-        cost::of_batch(batch, keyed, || self.ledger.lock().measured_room(Priority::Upkeep))
+        cost::of_batch(batch, keyed, || self.ledger.lock().measured_available(Priority::Upkeep))
     }
 
     /// Takes `bytes` from the budget.
@@ -346,7 +346,7 @@ impl Budget {
             return Ok(self.grant(bytes));
         }
         ledger.denied_at = Some(Instant::now());
-        if bytes > ledger.measured_room(Priority::Cleaner) {
+        if bytes > ledger.measured_available(Priority::Cleaner) {
             ledger.too_large_at = ledger.denied_at;
         }
         Err(Shortage::of(&ledger, priority, bytes))
@@ -358,7 +358,7 @@ impl Budget {
     pub fn admit_together(&self, bytes: u64) -> Option<Grant> {
         self.check();
         let mut ledger = self.ledger.lock();
-        if bytes > ledger.room(Priority::Records) || !ledger.take(Priority::Records, bytes) {
+        if bytes > ledger.available(Priority::Records) || !ledger.take(Priority::Records, bytes) {
             return None;
         }
         drop(ledger);
@@ -383,7 +383,7 @@ impl Budget {
     }
 
     /// Whether background work should wait before it asks for more. Grants count for a while after their return, so quick steps would
-    /// leave no room for clients.
+    /// leave no space for clients.
     pub fn is_contended(&self) -> bool {
         self.ledger.lock().is_contended()
     }
@@ -391,10 +391,11 @@ impl Budget {
     /// How much a step of background work may read, at most `bytes_max`, if it writes up to `factor` times that; and how long it should
     /// wait for that space.
     pub fn size_step(&self, priority: Priority, bytes_max: u64, factor: u64) -> (u64, Duration) {
-        let room = self.ledger.lock().measured_room(priority);
-        let bytes = (room / 4 / factor).max(STEP_BYTES_MIN).min(bytes_max);
+        let available = self.ledger.lock().measured_available(priority);
+        let bytes = (available / 4 / factor).max(STEP_BYTES_MIN).min(bytes_max);
         // Waiting helps only if other grants are in the way.
-        let can_fit = room >= bytes * factor && !(priority == Priority::Records && self.is_short());
+        let can_fit =
+            available >= bytes * factor && !(priority == Priority::Records && self.is_short());
         (bytes, if can_fit { STEP_PATIENCE } else { Duration::ZERO })
     }
 
@@ -409,7 +410,7 @@ impl Budget {
 
     /// The bytes that a writer may use now.
     pub fn room(&self, priority: Priority) -> u64 {
-        self.ledger.lock().room(priority)
+        self.ledger.lock().available(priority)
     }
 
     /// The bytes that the next step of reclamation may write. Measures the disk.
@@ -417,7 +418,7 @@ impl Budget {
         self.look();
         let ledger = self.ledger.lock();
         // Reclamation holds no grant, so it leaves half of what others may take meanwhile.
-        ledger.room(Priority::Upkeep) - ledger.room(Priority::Cleaner) / 2
+        ledger.available(Priority::Upkeep) - ledger.available(Priority::Cleaner) / 2
     }
 
     /// Whether records are refused.
@@ -425,7 +426,7 @@ impl Budget {
         self.ledger.lock().short_since.is_some()
     }
 
-    /// Whether records are refused, or a write has just been too large for the room that is left.
+    /// Whether records are refused, or a write has just been too large for the space that is left.
     pub fn is_refusing(&self) -> bool {
         let ledger = self.ledger.lock();
         ledger.short_since.is_some() || is_recent(ledger.too_large_at)
@@ -434,7 +435,7 @@ impl Budget {
     /// Whether writes are refused or delayed, or soon will be.
     pub fn is_pressed(&self) -> bool {
         let ledger = self.ledger.lock();
-        ledger.measured_room(Priority::Records) <= ledger.limits.reserve / 2
+        ledger.measured_available(Priority::Records) <= ledger.limits.reserve / 2
             || is_recent(ledger.denied_at)
     }
 
@@ -479,8 +480,8 @@ mod tests {
         assert!(budget.admit_together(48 << 30).is_none());
         assert!(!budget.is_refusing());
         assert!(!budget.is_pressed());
-        let room = budget.room(Priority::Records);
+        let available = budget.room(Priority::Records);
         let _grant = budget.admit_together(1 << 20).unwrap();
-        assert_eq!(budget.room(Priority::Records), room - (1 << 20));
+        assert_eq!(budget.room(Priority::Records), available - (1 << 20));
     }
 }

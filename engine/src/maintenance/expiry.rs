@@ -10,8 +10,8 @@ use crate::encoding::entry::EntryKind;
 use crate::encoding::keys;
 use crate::error::Result;
 use crate::ids::{Index, Offset};
+use crate::log::compaction::compacted_part::CompactedStart;
 use crate::log::read::Want;
-use crate::log::table::settled::SettledStart;
 use crate::log::{PartitionLog, SCAN_BYTES};
 use crate::state::Change;
 use crate::state::append_times::{self, CLOSED_MS};
@@ -43,9 +43,9 @@ impl PartitionLog {
             ..0 => untimed_expired,
             _ => timestamp < expired_before_ms,
         };
-        let settled = match self.settled_start(until, |head| expired(head.max_timestamp))? {
-            SettledStart::Within(start) => return Ok(start),
-            SettledStart::Behind(end) => end,
+        let compacted_end = match self.compacted_start(until, |head| expired(head.max_timestamp))? {
+            CompactedStart::Within(start) => return Ok(start),
+            CompactedStart::Behind(end) => end,
         };
         // Totals and the sparse index do not show batches without a timestamp.
         let mut row = None;
@@ -55,7 +55,7 @@ impl PartitionLog {
             }
             row = self.last_row(until, |row| row.max_timestamp_before < expired_before_ms)?;
         }
-        let indexed = row.map(|row| row.offset).or(settled);
+        let indexed = row.map(|row| row.offset).or(compacted_end);
         Ok(self.start_by_headers(indexed, until, expired)?.or(indexed))
     }
 

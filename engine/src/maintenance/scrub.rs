@@ -19,9 +19,9 @@ use crate::encoding::keys::BucketId;
 use crate::encoding::rows::BucketState;
 use crate::error::Result;
 use crate::ids::{Index, Offset, PartitionId};
+use crate::log::compaction::compacted_part::Batches;
 use crate::log::logs::Engine;
 use crate::log::read::{READ_AT_ONCE_MAX, Walk, Want};
-use crate::log::table::settled::Batches;
 use crate::log::{Budget, PartitionLog};
 pub(crate) use crate::store::sst;
 
@@ -164,7 +164,7 @@ impl PartitionLog {
     pub fn verify_compacted(&self, from: Offset) -> Result<(u64, Option<Offset>)> {
         let state = self.partition.live()?;
         let (area, from, end) =
-            (state.area(self.id()), from.max(state.log_start), state.table.settled);
+            (state.area(self.id()), from.max(state.log_start), state.compaction.compacted_end);
         drop(state);
         if from >= end {
             return Ok((0, None));

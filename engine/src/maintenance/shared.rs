@@ -21,7 +21,7 @@ use crate::ids::{Offset, PartitionId};
 use crate::log::PartitionLog;
 use crate::log::logs::Engine;
 use crate::state::command::Op;
-use crate::state::{Change, clear_area, put_table};
+use crate::state::{Change, clear_area, put_compaction};
 use crate::store::db::property::Property;
 use crate::store::db::reopen::SHARED;
 use crate::store::shared::lost_rows::{self, LostRows};
@@ -52,18 +52,18 @@ impl Engine {
         self.handle.core.key_indexes_dropped.load(Ordering::Relaxed)
     }
 
-    /// Makes the second copies from which shared SST files are repaired, within `room_bytes` of disk space. Cheap if no file has
+    /// Makes the second copies from which shared SST files are repaired, within `free_bytes` of disk space. Cheap if no file has
     /// changed. Once called, closing does the same, and opening uses the copies. Blocks.
     ///
     /// # Errors
     /// [`Error::Directory`], [`Error::Storage`], [`Error::Closed`].
-    pub fn copy_shared_files(&self, room_bytes: u64) -> Result<()> {
+    pub fn copy_shared_files(&self, free_bytes: u64) -> Result<()> {
         let mut repairs = self.handle.core.shared_repairs.lock();
         let db = self.handle.core.read()?;
-        repairs.room_bytes = Some(room_bytes);
+        repairs.free_bytes = Some(free_bytes);
         let version = |family| db.property(&family, Property::SuperVersion);
         let versions = Some(db.others().map(version));
-        if repairs.copied != versions && copies::update(&db, room_bytes)? {
+        if repairs.copied != versions && copies::update(&db, free_bytes)? {
             repairs.copied = versions;
         }
         let dir = db.payloads.data_dir().to_owned();
@@ -247,18 +247,20 @@ impl PartitionLog {
             let ranges = lost.iter().filter(move |range| range.is_compacted == is_compacted);
             ranges.filter_map(move |range| range.within(area))
         };
-        if !self.partition.live()?.has_table() {
+        if !self.partition.live()?.has_compaction_state() {
             return Ok(());
         }
         // First, so that no reset can adopt a staged area that has lost batches.
         self.handle.core.submit(&self.partition, 0, None, |state| {
-            state.table_epoch += 1;
-            let staged = Area { id: self.id(), number: state.table.area.wrapping_add(1) };
-            if !state.table.staging || within(true, staged).next().is_none() {
+            state.compaction_epoch += 1;
+            let staged = Area { id: self.id(), number: state.compaction.area.wrapping_add(1) };
+            if !state.compaction.staging || within(true, staged).next().is_none() {
                 return Ok(None);
             }
-            (state.table.staging, state.table.staged) = (false, Offset(-1));
-            let rows = clear_area(staged).into_iter().chain([put_table(self.id(), &state.table)]);
+            (state.compaction.staging, state.compaction.staged) = (false, Offset(-1));
+            let rows = clear_area(staged)
+                .into_iter()
+                .chain([put_compaction(self.id(), &state.compaction)]);
             Ok(Some(Change {
                 op: Op::Rows(rows.collect()),
                 seq: state.next_seq(),
@@ -267,16 +269,16 @@ impl PartitionLog {
             }))
         })?;
         let state = self.partition.live()?;
-        let (area, start, table) = (state.area(self.id()), state.log_start, state.table);
+        let (area, start, compaction) = (state.area(self.id()), state.log_start, state.compaction);
         drop(state);
         for offsets in within(true, area) {
-            let offsets = offsets.start.max(start)..offsets.end.min(table.settled);
+            let offsets = offsets.start.max(start)..offsets.end.min(compaction.compacted_end);
             if !offsets.is_empty() {
                 self.mark_compacted_fault(offsets)?;
             }
         }
         if within(false, area).next().is_some() {
-            self.restart_index(table.keyed)?;
+            self.restart_index(compaction.keyed)?;
         }
         self.barrier()
     }

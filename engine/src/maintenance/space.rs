@@ -44,7 +44,7 @@ const FIXED_BYTES: u64 = 2 << 20;
 pub struct EngineSpace {
     /// Bytes of batches that can be read.
     pub live_bytes: u64,
-    /// Bytes of the buckets, in tables, in payload files and in memory.
+    /// Bytes of the buckets, in SST files, in payload files and in memory.
     pub stored_bytes: u64,
 }
 
@@ -96,7 +96,7 @@ impl Engine {
         } else {
             0
         };
-        (2 * core.room.taken() + db.memtables_bytes()) as u64 + compaction
+        (2 * core.queue_budget.taken() + db.memtables_bytes()) as u64 + compaction
     }
 
     /// The free space with which any dead data can be reclaimed: for the rows of the largest bucket, or for one compaction.
@@ -167,7 +167,7 @@ impl Engine {
         has_more |= step.erase(rules)?;
         step.deadline = Instant::now() + SLICE;
         has_more = has_more || step.catch_up()?;
-        // What was freed may make room for more, and changes the figures.
+        // What was freed may make space for more, and changes the figures.
         Ok(has_more || self.disk_usage().reclaimed_bytes > before.reclaimed_bytes)
     }
 
@@ -184,7 +184,7 @@ impl Engine {
         usage.retained_bytes = live + leveled.bytes - leveled.dead_bytes;
         usage.compressible_bytes = buckets
             .values()
-            .map(|bucket| bucket.compressible_bytes(core.sizes.small_table_bytes()))
+            .map(|bucket| bucket.compressible_bytes(core.sizes.small_sst_bytes()))
             .sum();
         usage.reclaimable_bytes = stored - live + leveled.dead_bytes;
         // The slack of the closed buckets, and half as much each for the active ones and for the leveled column families.
@@ -197,7 +197,7 @@ impl Engine {
 /// Deletes the rows outside buckets that are below log start offsets.
 fn trim_rows(census: &Census) -> Result<()> {
     for log in &census.logs {
-        live(log.trim_settled())?;
+        live(log.trim_compacted())?;
         live(log.trim_append_times())?;
         live(log.prune_aborted())?;
     }

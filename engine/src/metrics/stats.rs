@@ -123,14 +123,14 @@ impl Counters {
     }
 }
 
-/// Tables of one kind of family at one level.
+/// SST files of one kind of family at one level.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct LevelStats {
-    /// `buckets`, `keys` for key indexes, `compacted` for settled batches, or `meta` for everything else.
+    /// `buckets`, `keys` for key indexes, `compacted` for compacted batches, or `meta` for everything else.
     pub family: &'static str,
     /// RocksDB's level.
     pub level: u32,
-    /// Table files.
+    /// SST files.
     pub files: u64,
     /// Their bytes.
     pub bytes: u64,
@@ -139,7 +139,7 @@ pub struct LevelStats {
 /// What RocksDB holds.
 #[derive(Debug, Clone, Default)]
 pub struct StoreStats {
-    /// Tables by family and level; levels that hold nothing are left out above level 0.
+    /// SST files by family and level; levels that hold nothing are left out above level 0.
     pub levels: Vec<LevelStats>,
     /// Bytes of all memtables.
     pub memtable_bytes: u64,

@@ -7,10 +7,10 @@ use super::command::{Committed, MetaRows, Op, StoredRecord};
 use super::{Change, State, Totals};
 use crate::clock;
 use crate::encoding::at_rest;
+use crate::encoding::compaction::row::KeyRows;
 use crate::encoding::entry::{EntryKind, Epoch, LogId, NewEntry};
 use crate::encoding::record::{self, Head, RECORD_HEADER_BYTES};
 use crate::encoding::rows::{SPARSE_BYTES, SparseRow};
-use crate::encoding::table::row::KeyRows;
 use crate::ids::{Index, Offset, PartitionId, Term};
 
 /// Sparse rows whose keys are remembered, so that a short truncation deletes points.
@@ -34,7 +34,7 @@ pub(crate) struct Prepared {
 }
 
 impl Prepared {
-    /// Checks `new` and copies its payload behind room for the record's header; looks into a batch for the keys of its
+    /// Checks `new` and copies its payload behind space for the record's header; looks into a batch for the keys of its
     /// records if the log is `keyed`.
     pub(crate) fn new(new: NewEntry, keyed: bool) -> Result<Self, String> {
         let leader_epoch =
@@ -227,7 +227,7 @@ impl State {
         head: &Head,
         new: &NewEntry,
     ) -> Option<Box<KeyRows>> {
-        if !self.table.keyed || head.kind != EntryKind::Batch {
+        if !self.compaction.keyed || head.kind != EntryKind::Batch {
             return None;
         }
         let mut rows = rows.unwrap_or_else(|| Box::new(key_rows(new).unwrap_or_default()));
@@ -238,7 +238,7 @@ impl State {
     /// What a transactional batch adds to the key index at append: at most the cursor.
     fn deferred(&mut self, id: PartitionId, head: &Head) -> Option<Box<KeyRows>> {
         let offsets = head.base_offset..head.next_offset();
-        let cursor = if self.table.keyed { self.unindexed.include(offsets) } else { None };
+        let cursor = if self.compaction.keyed { self.unindexed.include(offsets) } else { None };
         cursor.map(|cursor| Box::new(KeyRows::cursor(self.area(id), cursor)))
     }
 }

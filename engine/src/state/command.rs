@@ -7,13 +7,13 @@ use std::time::Instant;
 use bytes::Bytes;
 use smallvec::SmallVec;
 
+use crate::encoding::compaction::row::KeyRows;
 use crate::encoding::entry::Epoch;
 use crate::encoding::faults::{EndRow, Fault};
 use crate::encoding::keys::BucketId;
 use crate::encoding::record::Head;
 use crate::encoding::rows::{AppendTimeRow, BucketState, PurgedRow, SparseRow, Truncated};
 use crate::encoding::savings::Savings;
-use crate::encoding::table::row::KeyRows;
 use crate::encoding::usage::UsageRow;
 use crate::encoding::{batch, record};
 use crate::ids::{Index, Offset, Term};
@@ -99,13 +99,13 @@ pub(crate) struct Truncation {
     pub(crate) end: Offset,
     pub(crate) epochs: Vec<Term>,
     pub(crate) sparse: SparseCut,
-    /// The row behind the settled part, if that is the log's end now.
-    pub(crate) settled: Option<SparseRow>,
+    /// The row behind the compacted part, if that is the log's end now.
+    pub(crate) behind_compacted: Option<SparseRow>,
     /// Set if it moved back with the entries.
     pub(crate) log_start: Option<Offset>,
     /// What they had added to the key index.
     pub(crate) entered: Vec<KeyRows>,
-    /// All that was truncated of a table, when that is more now.
+    /// All that was truncated of a key index, when that is more now.
     pub(crate) truncated: Option<Truncated>,
     /// Deletes the aborted transactions whose markers go, and the key index rows of entries that cannot be read.
     pub(crate) deletes: Vec<RowChange>,
@@ -123,17 +123,17 @@ pub(crate) enum Op {
     },
     /// Removal of the last entries.
     Truncate(Box<Truncation>),
-    /// Removal of the entries up to a position; of `all` there are. Rows of the sparse index stay below `settled`.
+    /// Removal of the entries up to a position; of `all` there are. Rows of the sparse index stay below `compacted_end`.
     Purge {
         row: PurgedRow,
         epochs: Vec<Term>,
         all: bool,
-        settled: Offset,
+        compacted_end: Offset,
         /// The new log start, if the entries were neither deleted nor compacted before.
         log_start: Option<Offset>,
     },
-    /// Removal of everything, and a new beginning, at `log_start`; the rows of the table that come with it.
-    Reset { row: PurgedRow, log_start: Offset, epochs: Vec<Term>, table: Vec<RowChange> },
+    /// Removal of everything, and a new beginning, at `log_start`; the rows of the compaction state that come with it.
+    Reset { row: PurgedRow, log_start: Offset, epochs: Vec<Term>, compaction_rows: Vec<RowChange> },
     /// Removal of the partition.
     Delete,
     /// Entries that move to another bucket.
@@ -146,7 +146,7 @@ pub(crate) enum Op {
     Faults,
     /// Nothing: waits for what came before.
     Barrier,
-    /// Rows of a table.
+    /// Rows of a compaction state.
     Rows(Vec<RowChange>),
     /// A row of `meta`.
     Row { key: Vec<u8>, value: Vec<u8> },
@@ -180,7 +180,7 @@ impl Command {
         Self { partition, seq: 0, op, bytes, done, accepted, relaxed: false, is_joined: false }
     }
 
-    /// Whether it may be answered before its sync: it appends nothing but batches outside transactions to a relaxed log.
+    /// Whether it may be completed before its sync: it appends nothing but batches outside transactions to a relaxed log.
     pub(crate) fn is_relaxed(&self) -> bool {
         let Op::Append { records, .. } = &self.op else { return false };
         let is_plain = |stored: &StoredRecord| {

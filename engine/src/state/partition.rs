@@ -1,7 +1,7 @@
 //! One partition as the engine's threads share it.
 //!
 //! Invariants:
-//! - No lock here but `maintaining` and `indexing` is held across I/O or while waiting for room.
+//! - No lock here but `maintaining` and `indexing` is held across I/O or while waiting for the queue budget.
 //! - `segments` is changed by the log thread that writes, before RocksDB's state is published to readers.
 //! - Every entry in RocksDB that is not purged lies in the bucket its segment names; a bucket
 //!   without a segment holds no live entry of the partition and never gets a stale one back.
@@ -29,13 +29,13 @@ pub(crate) struct Partition {
     class: AtomicU8,
     /// Whether it is listed as changed (`log/positions.rs`).
     pub(crate) is_changed: AtomicBool,
-    /// A copy of `table.keyed` in `state`, so that an append is prepared without that lock.
+    /// A copy of `compaction.keyed` in `state`, so that an append is prepared without that lock.
     pub(crate) is_keyed: AtomicBool,
     /// Whether a relocation is in the journal and not yet in `segments`.
     pub(crate) is_relocating: AtomicBool,
     /// Whether its appends stay in the tail cache on borrowed memory (`tail_cache.rs`).
     pub(crate) is_leader: AtomicBool,
-    pub(crate) answers: Answers,
+    pub(crate) completions: Completions,
     /// The zstd level, if the engine may compress its batches.
     pub(crate) compression_level: Mutex<Option<i32>>,
     /// Which bucket holds which entries, oldest first.
@@ -48,7 +48,7 @@ pub(crate) struct Partition {
     pub(crate) replica: AtomicU32,
     /// Whether the last shared read found its batches among those of other logs in a payload file.
     pub(crate) is_interleaved: AtomicBool,
-    /// Held by what changes the table step by step: cleaning, entering old records, trimming; and by a truncation. Never by a reader or an append.
+    /// Held by what changes the compaction state step by step: cleaning, entering old records, trimming; and by a truncation. Never by a reader or an append.
     pub(crate) maintaining: Mutex<()>,
     /// Held while committed transactional batches are entered into the key index.
     pub(crate) indexing: Mutex<()>,
@@ -58,20 +58,20 @@ pub(crate) struct Partition {
     pub(crate) block_savings: Mutex<Vec<((Index, u64), u64)>>,
 }
 
-/// When the partition's appends are answered.
+/// When the partition's appends are completed.
 ///
 /// `waiting` grows only within a log thread's turn, and shrinks only after a completion has been called: as long as one waits for a sync, everything behind it waits too, so that completions keep
 /// the order of the commands also while the mode changes.
 #[derive(Debug, Default)]
-pub(crate) struct Answers {
-    /// Batches appended from now on are answered once they are written; otherwise, and for everything else,
+pub(crate) struct Completions {
+    /// Batches appended from now on are completed once they are written; otherwise, and for everything else,
     /// once synced.
     pub(crate) relaxed: AtomicBool,
     /// Completions that wait for a sync.
     waiting: AtomicUsize,
 }
 
-impl Answers {
+impl Completions {
     /// Whether a completion may be called now, before the sync. Otherwise it is counted as waiting.
     pub(crate) fn now_or_wait(&self, relaxed: bool) -> bool {
         if relaxed && self.waiting.load(Ordering::Acquire) == 0 {
@@ -96,9 +96,9 @@ impl Partition {
         state: State,
         segments: Vec<Segment>,
     ) -> Self {
-        let is_keyed = AtomicBool::new(state.table.keyed);
+        let is_keyed = AtomicBool::new(state.compaction.keyed);
         let (state, segments) = (Mutex::new(state), Mutex::new(segments));
-        let answers = Answers::default();
+        let completions = Completions::default();
         let (class, maintaining, indexing) =
             (AtomicU8::new(class.0), Mutex::new(()), Mutex::new(()));
         Self {
@@ -113,7 +113,7 @@ impl Partition {
             class,
             state,
             segments,
-            answers,
+            completions,
             maintaining,
             indexing,
             compression_level: Mutex::default(),

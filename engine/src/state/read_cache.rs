@@ -198,9 +198,9 @@ impl ReadCache {
         let mut runs = self.runs.lock();
         let result = change(&mut runs);
         let _freed = runs.evict(Instant::now());
-        let room = runs.unused_bytes();
+        let unused_bytes = runs.unused_bytes();
         drop(runs);
-        self.extents.set_room(room);
+        self.extents.set_budget(unused_bytes);
         result
     }
 

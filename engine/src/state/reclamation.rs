@@ -51,7 +51,7 @@ pub(crate) enum RewriteStep {
 
 #[derive(Debug)]
 pub(crate) struct PruneCursor {
-    pub(crate) table_epoch: u64,
+    pub(crate) compaction_epoch: u64,
     pub(crate) filter: Filter,
     pub(crate) keys: (Vec<u8>, Vec<u8>),
 }

@@ -13,7 +13,7 @@ use crate::store::db::{BLOCK_BYTES, DBRawIterator, Db};
 /// Reads of less than this end where their bytes are used up, not at a row.
 const PIECE_BYTES_MIN: usize = 4 * SPARSE_BYTES;
 
-/// What an entry takes in a table beside its payload, at most.
+/// What an entry takes in an SST file beside its payload, at most.
 const ENTRY_OVERHEAD: u64 = 128;
 
 /// Where a read best begins and ends.

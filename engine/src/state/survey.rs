@@ -1,12 +1,12 @@
-//! What the key index says about the records that a pass is about to settle, read in one go instead of key by key.
+//! What the key index says about the records that a pass is about to compact, read in one go instead of key by key.
 //!
 //! The rows of a key lie together, newest first: the first one below the bound stays, the others go. That is two bits for each offset,
 //! and no key is kept. Batches of which every record is known to go need not be read (`clean/ahead.rs`).
 //!
 //! Invariants:
-//! - What is known stays true until the pass has settled it, or the log is truncated, which discards the survey: a relaxed topic can
+//! - What is known stays true until the pass has compacted it, or the log is truncated, which discards the survey: a relaxed topic can
 //!   lose committed records. What is not known is looked up.
-//! - Memory has a bound, and the rows that are read are a multiple of the records to be settled, however many keys there are: when
+//! - Memory has a bound, and the rows that are read are a multiple of the records to be compacted, however many keys there are: when
 //!   the list of superseded records is full, reading pauses until they are marked (`clean/spill.rs`).
 
 use std::cmp::Reverse;
@@ -14,7 +14,7 @@ use std::ops::Range;
 use std::sync::{Arc, Weak};
 
 use super::view::View;
-use crate::encoding::table::row::{self, RowKey};
+use crate::encoding::compaction::row::{self, RowKey};
 use crate::error::Result;
 use crate::ids::{Index, Offset};
 use crate::state::partition::Partition;
@@ -22,7 +22,7 @@ use crate::store::db::Db;
 
 /// Offsets that one survey covers: 8 MiB. A longer pass has several.
 const OFFSETS_MAX: i64 = 32 << 20;
-/// Settled records that are remembered as superseded: 8 MiB. Unit tests reach the bound with a small table.
+/// Compacted records that are remembered as superseded: 8 MiB. Unit tests reach the bound with a small log.
 const SUPERSEDED_MAX: usize = if cfg!(test) { 1 << 10 } else { 512 << 10 };
 /// Rows that are read for each record at most: looking its key up costs more than so many.
 const ROWS_PER_RECORD: usize = 8;
@@ -32,7 +32,7 @@ const ROWS_PER_RECORD: usize = 8;
 pub(crate) enum Fate {
     /// A newer one of its key lies below the bound.
     Goes,
-    /// It is the newest, and supersedes the one that was settled before, unless that is marked already.
+    /// It is the newest, and supersedes the one that was compacted before, unless that is marked already.
     Stays { before: Option<Offset> },
 }
 
@@ -51,7 +51,7 @@ pub(crate) struct Survey {
 }
 
 impl Survey {
-    /// Whether this is of the pass of `log` that `view` is in, and covers what is settled next.
+    /// Whether this is of the pass of `log` that `view` is in, and covers what is compacted next.
     pub(crate) fn is_of(&self, log: &Arc<Partition>, view: &View) -> bool {
         std::ptr::eq(self.log.as_ptr(), Arc::as_ptr(log))
             && (self.epoch, self.truncated_seq) == (view.epoch, view.truncated_seq)
@@ -127,7 +127,7 @@ pub(crate) struct Fates {
     covered: Range<Offset>,
     goes: Bits,
     stays: Bits,
-    /// Records that stay, each with the settled one that it supersedes; in order once all is seen.
+    /// Records that stay, each with the compacted one that it supersedes; in order once all is seen.
     superseded: Vec<(Offset, Offset)>,
     /// What the rows of the key begin with that was seen last below the bound.
     key: Vec<u8>,
@@ -166,7 +166,7 @@ impl Fates {
         } else if let Some(place) = self.place(row.offset) {
             self.goes.set(place);
         } else if row.offset < self.pass.start {
-            // What this pass has left out of the settled part has its rows still.
+            // What this pass has left out of the compacted part has its rows still.
             self.newest_stays(Some(row.offset));
         }
     }
@@ -255,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn the_newest_record_below_the_bound_stays_in_the_place_of_what_an_earlier_pass_settled() {
+    fn the_newest_record_below_the_bound_stays_in_the_place_of_what_an_earlier_pass_compacted() {
         let keys = [("a", vec![300, 40, 30, 15, 7, 3]), ("b", vec![250, 31, 8]), ("c", vec![32])];
         let fates = fates(&keys, true);
         assert_eq!(fates.of(Offset(40)), stays(Some(7)));

@@ -69,9 +69,9 @@ impl Unexpired {
 
     /// Remembers runs that overlap no known one.
     pub(crate) fn remember(&mut self, runs: &[Run]) {
-        let room = RUNS_MAX.saturating_sub(self.runs.len());
+        let free_slots = RUNS_MAX.saturating_sub(self.runs.len());
         let long = runs.iter().filter(|run| run.count >= MARKS_MIN);
-        self.runs.extend(long.take(room).map(|run| (run.start, *run)));
+        self.runs.extend(long.take(free_slots).map(|run| (run.start, *run)));
     }
 
     /// Forgets the run that contains `offset`.

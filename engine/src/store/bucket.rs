@@ -52,10 +52,10 @@ pub(crate) struct Buckets {
     slack_bytes: u64,
     bytes_max: u64,
     age_max: Duration,
-    /// Bytes appended since the active buckets' tables were counted, and how many are appended between two counts.
+    /// Bytes appended since the active buckets' SST files were counted, and how many are appended between two counts.
     uncounted_bytes: u64,
     count_every_bytes: u64,
-    /// Active buckets that have as many tables or rows as they may.
+    /// Active buckets that have as many SST files or rows as they may.
     crowded: Vec<BucketId>,
     /// Those of them that cannot wait for a spare.
     overcrowded: Vec<BucketId>,
@@ -130,7 +130,7 @@ impl Buckets {
             crowded: Vec::new(),
         };
         buckets.set_sizes(options);
-        buckets.count_tables(db);
+        buckets.count_ssts(db);
         Ok(buckets)
     }
 
@@ -163,7 +163,7 @@ impl Buckets {
     ) -> Result<(BucketId, Option<BucketId>)> {
         self.uncounted_bytes += bytes;
         if self.uncounted_bytes >= self.count_every_bytes {
-            self.count_tables(db);
+            self.count_ssts(db);
         }
         let full = self.active.get(&class).copied();
         let usable = match full {
@@ -267,20 +267,20 @@ impl Buckets {
         (self.bytes_max / SMALL_PART).min(SMALL_BYTES_MAX)
     }
 
-    /// Finds the active buckets that have as many tables or rows as they may.
-    pub(crate) fn count_tables(&mut self, db: &Db) {
+    /// Finds the active buckets that have as many SST files or rows as they may.
+    pub(crate) fn count_ssts(&mut self, db: &Db) {
         let (mut crowded, mut overcrowded) = (Vec::new(), Vec::new());
-        let tables_max = db.budget.bucket_tables_max();
+        let ssts_max = db.budget.bucket_ssts_max();
         for id in self.active() {
-            let (tables, row_bytes) = (db.bucket_tables(id), self.usage(id).row_bytes);
+            let (sst_files, row_bytes) = (db.bucket_ssts(id), self.usage(id).row_bytes);
             let class = self.usage.iter().filter(|(other, _)| other.class == id.class);
             let has_its_part =
                 || row_bytes >= class.map(|(_, usage)| usage.stored_bytes).sum::<u64>() / ROWS_PART;
-            if tables >= tables_max || (row_bytes >= self.slack_bytes && has_its_part()) {
+            if sst_files >= ssts_max || (row_bytes >= self.slack_bytes && has_its_part()) {
                 crowded.push(id);
             }
             // It must stay readable within the descriptor budget, and small enough to be copied on a full disk.
-            if tables >= tables_max + tables_max / 4
+            if sst_files >= ssts_max + ssts_max / 4
                 || row_bytes.saturating_sub(self.bytes_max) >= self.bytes_max.max(OVERFILL_BYTES)
             {
                 overcrowded.push(id);

@@ -246,13 +246,13 @@ impl Db {
         }
         rows.status().map_err(failed("reading a memtable"))?;
 
-        let (mut tables, name) =
+        let (mut sst_files, name) =
             (self.raw().live_files().map_err(failed("listing SST files"))?, bucket.family());
-        tables.retain(|table| table.column_family_name == name);
-        tables.sort_by(|a, b| (b.name.len(), &b.name).cmp(&(a.name.len(), &a.name)));
+        sst_files.retain(|sst_file| sst_file.column_family_name == name);
+        sst_files.sort_by(|a, b| (b.name.len(), &b.name).cmp(&(a.name.len(), &a.name)));
         let mut files = Vec::new();
-        for table in tables {
-            let path = self.raw().path().join(table.name.trim_start_matches('/'));
+        for sst_file in sst_files {
+            let path = self.raw().path().join(sst_file.name.trim_start_matches('/'));
             let indexed = fs::metadata(&path)
                 .and_then(|file| Ok((file.len(), self.corrupt_reads.indexes.of(&path, &file)?)));
             if let Some((size, chunks)) = self.unless_damaged(&path, indexed)? {

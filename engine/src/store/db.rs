@@ -19,9 +19,9 @@ pub(crate) mod property;
 mod prune;
 mod released;
 pub(crate) mod reopen;
+mod sst_files;
 pub(crate) mod stamp;
 pub(crate) mod stats;
-mod tables;
 mod trash;
 pub(crate) mod version;
 pub(crate) mod wal;
@@ -48,7 +48,7 @@ use crate::store::corrupt::CorruptReads;
 use crate::store::descriptors::Budget;
 use crate::store::payload::Payloads;
 use crate::store::read_error::is_damage;
-use crate::store::room::Room;
+use crate::store::semaphore::Semaphore;
 use crate::store::shared::suspects::Suspects;
 use crate::store::starts::Starts;
 use crate::store::watermark::Watermark;
@@ -57,7 +57,7 @@ use crate::store::watermark::Watermark;
 pub(crate) type DB = rocksdb::DBWithThreadMode<rocksdb::MultiThreaded>;
 pub(crate) type DBRawIterator<'a> = rocksdb::DBRawIteratorWithThreadMode<'a, DB>;
 
-/// A block of a bucket's table ends behind the entry that makes it this large.
+/// A block of a bucket's SST file ends behind the entry that makes it this large.
 pub(crate) const BLOCK_BYTES: u64 = 32 << 10;
 
 pub(crate) const KEYS: &str = "keys";
@@ -81,8 +81,8 @@ pub(crate) struct Db {
     /// Where logs with a key index begin, for compaction to drop rows below that.
     pub(crate) starts: Starts,
     pub(crate) budget: Budget,
-    /// Tables that reads of buckets hold open.
-    reading: Room,
+    /// SST files that reads of buckets hold open.
+    reading: Semaphore,
     /// Buckets created since the start; RocksDB keeps a directory open for each.
     created: Mutex<HashSet<BucketId>>,
     compressing: Mutex<blocks::Compressing>,
@@ -145,7 +145,7 @@ impl Db {
             payloads,
             starts: kinds.starts,
             budget,
-            reading: Room::new(budget.reading()),
+            reading: Semaphore::new(budget.reading()),
             created: Mutex::default(),
             compressing: Mutex::default(),
             commits: None,
@@ -188,7 +188,7 @@ impl Db {
         self.inner.handle(KEYS).expect("the database was opened with it")
     }
 
-    /// The family of settled batches.
+    /// The family of compacted batches.
     pub(crate) fn compacted(&self) -> Family<'_> {
         self.inner.handle(COMPACTED).expect("the database was opened with it")
     }
@@ -217,9 +217,11 @@ impl Db {
         self.finish_flush(id)?;
         let family = id.family();
         if let Some(trash) = &self.trash {
-            let tables = self.inner.live_files().map_err(failed("listing SST files"))?;
-            for table in tables.iter().filter(|table| table.column_family_name == family) {
-                trash.take(&self.inner.path().join(table.name.trim_start_matches('/')));
+            let sst_files = self.inner.live_files().map_err(failed("listing SST files"))?;
+            for sst_file in
+                sst_files.iter().filter(|sst_file| sst_file.column_family_name == family)
+            {
+                trash.take(&self.inner.path().join(sst_file.name.trim_start_matches('/')));
             }
         }
         self.created.lock().remove(&id);

@@ -71,8 +71,8 @@ pub(crate) fn is_embedded(dir: &Path) -> bool {
 }
 
 /// The path of an SST file.
-pub(crate) fn table(dir: &Path, table: &rocksdb::LiveFile) -> PathBuf {
-    store(dir).join(table.name.trim_start_matches('/'))
+pub(crate) fn sst_path(dir: &Path, sst_file: &rocksdb::LiveFile) -> PathBuf {
+    store(dir).join(sst_file.name.trim_start_matches('/'))
 }
 
 /// RocksDB's files with this extension.

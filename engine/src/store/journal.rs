@@ -54,8 +54,8 @@ pub(crate) struct Journal {
     state: Mutex<State>,
     /// The size of the files, for readers that must not wait for a write.
     known_bytes: AtomicU64,
-    /// See [`Journal::has_prefilled_room`].
-    has_prefilled_room: AtomicBool,
+    /// See [`Journal::has_prefilled_space`].
+    has_prefilled_space: AtomicBool,
 }
 
 #[derive(Debug)]
@@ -130,7 +130,7 @@ impl Journal {
             durable_needed: AtomicU64::new(0),
             state: Mutex::new(state),
             known_bytes: AtomicU64::new(0),
-            has_prefilled_room: AtomicBool::new(false),
+            has_prefilled_space: AtomicBool::new(false),
         };
         journal.sync()?;
         journal.sync_directory()?;
@@ -179,8 +179,8 @@ impl Journal {
         let mut state = self.state.lock();
         state.tail.write()?;
         self.known_bytes.store(state.bytes(), Ordering::Relaxed);
-        let has_room = state.tail.end() < state.tail.segment.prefilled_bytes / 2;
-        self.has_prefilled_room.store(has_room || !state.spares.is_empty(), Ordering::Relaxed);
+        let has_space = state.tail.end() < state.tail.segment.prefilled_bytes / 2;
+        self.has_prefilled_space.store(has_space || !state.spares.is_empty(), Ordering::Relaxed);
         state.syncs += 1;
         state.buffered_syncs_left = state.buffered_syncs_left.saturating_sub(1);
         state.tail.is_buffered = state.buffered_syncs_left > 0;
@@ -278,8 +278,8 @@ impl Journal {
     }
 
     /// Whether there was a spare, or half of the active one, at the last sync.
-    pub(crate) fn has_prefilled_room(&self) -> bool {
-        self.has_prefilled_room.load(Ordering::Relaxed)
+    pub(crate) fn has_prefilled_space(&self) -> bool {
+        self.has_prefilled_space.load(Ordering::Relaxed)
     }
 
     /// Deletes the spares, which may hold old records. The next one is prefilled once the store is busy again.

@@ -124,11 +124,11 @@ impl ReadGate {
             return;
         }
         let mut line = self.line.lock();
-        if !line.waiting.is_empty() || !self.has_room(&line) {
+        if !line.waiting.is_empty() || !self.has_capacity(&line) {
             let (since, this) = (Instant::now(), thread::current());
             line.waiting.push_back(this.clone());
             let is_next = |line: &Line| line.waiting.front().is_some_and(|t| t.id() == this.id());
-            while !is_next(&line) || !self.has_room(&line) {
+            while !is_next(&line) || !self.has_capacity(&line) {
                 MutexGuard::unlocked(&mut line, thread::park);
             }
             line.waiting.pop_front();
@@ -144,13 +144,13 @@ impl ReadGate {
         self.wake_next(&line);
     }
 
-    fn has_room(&self, line: &Line) -> bool {
+    fn has_capacity(&self, line: &Line) -> bool {
         line.bytes < line.pace.window_bytes() || !self.is_written()
     }
 
     fn wake_next(&self, line: &Line) {
         if let Some(next) = line.waiting.front()
-            && self.has_room(line)
+            && self.has_capacity(line)
         {
             next.unpark();
         }

@@ -33,7 +33,7 @@ use crate::store::sst::{self, Extent, Reader};
 #[derive(Debug, Default)]
 pub(crate) struct Repairs {
     /// The disk space that copies were last allowed; `None` if none are made.
-    pub(crate) room_bytes: Option<u64>,
+    pub(crate) free_bytes: Option<u64>,
     /// The versions of the column families when all their files last had a copy.
     pub(crate) copied: Option<[u64; 4]>,
     /// Whether it is known that no replaced file is kept.
@@ -62,7 +62,7 @@ fn verify(path: &Path, size: u64) -> io::Result<()> {
 
 /// Whether everything but the data blocks of a file can be read.
 pub(crate) fn has_layout(dir: &Path, file: &LiveFile) -> bool {
-    Reader::open(&format::table(dir, file), file.size as u64)
+    Reader::open(&format::sst_path(dir, file), file.size as u64)
         .and_then(|mut reader| reader.layout(false))
         .is_ok()
 }
@@ -73,7 +73,7 @@ fn length(extent: Extent) -> usize {
 
 /// What is wrong with a file, if two attempts to read it fail.
 pub(crate) fn damage(dir: &Path, file: &LiveFile) -> Result<Option<String>> {
-    let (path, size) = (format::table(dir, file), file.size as u64);
+    let (path, size) = (format::sst_path(dir, file), file.size as u64);
     match verify(&path, size).or_else(|_| verify(&path, size)) {
         Err(error) if is_file_damage(&error) => {
             Ok(Some(format!("{} of {}: {error}", shown(path.display()), file.column_family_name)))
@@ -83,14 +83,14 @@ pub(crate) fn damage(dir: &Path, file: &LiveFile) -> Result<Option<String>> {
 }
 
 /// Calls `open` on a store whose damaged files were replaced, provided that it keeps copies. Returns what was wrong too.
-/// `make_room` is called before each repair.
+/// `free_up_space` is called before each repair.
 pub(crate) fn open_repaired<T>(
     dir: &Path,
     open: impl Fn() -> Result<T>,
-    make_room: impl Fn(),
+    free_up_space: impl Fn(),
 ) -> Result<(T, Vec<String>)> {
     let repair = |dir| {
-        make_room();
+        free_up_space();
         repair(dir)
     };
     let mut reasons = if copies::is_metadata_damaged(dir) { repair(dir)? } else { Vec::new() };
@@ -114,13 +114,13 @@ pub(crate) fn repair(dir: &Path) -> Result<Vec<String>> {
         opened => opened?.0,
     };
     let files = db.shared_files()?;
-    let has_unlisted = !preflight::unlisted_tables(dir, &db)?.is_empty();
+    let has_unlisted = !preflight::unlisted_ssts(dir, &db)?.is_empty();
     drop(db);
     let mut reasons = Vec::new();
     for file in files {
         let Some(reason) = damage(dir, &file)? else { continue };
         // An outdated MANIFEST lists the inputs of a compaction instead of its output.
-        let is_gone = !format::table(dir, &file).exists() && !copies::path(dir, &file).exists();
+        let is_gone = !format::sst_path(dir, &file).exists() && !copies::path(dir, &file).exists();
         if is_gone && has_unlisted {
             continue;
         }

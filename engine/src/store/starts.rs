@@ -1,4 +1,4 @@
-//! Lets compaction drop rows of the key index that mean nothing any more: below their log's start, and of settled records
+//! Lets compaction drop rows of the key index that mean nothing any more: below their log's start, and of compacted records
 //! that newer ones of their key have superseded.
 //!
 //! Invariants:
@@ -6,7 +6,7 @@
 //! - A superseded row is dropped only once a checkpoint covers it. Replay would otherwise bring it back, after its key's tombstone
 //!   was removed with the rows that were left.
 //! - A row is dropped for the sake of a newer one only if that was never deleted but with it. A compaction may see a row without
-//!   its deletion, which lies in a newer table: so one at an offset that was truncated proves nothing.
+//!   its deletion, which lies in a newer SST file: so one at an offset that was truncated proves nothing.
 
 use std::collections::HashMap;
 use std::ffi::CStr;
@@ -17,9 +17,9 @@ use rocksdb::CompactionDecision;
 use rocksdb::compaction_filter::CompactionFilter;
 use rocksdb::compaction_filter_factory::{CompactionFilterContext, CompactionFilterFactory};
 
+use crate::encoding::compaction::row::{self, RowKey};
 use crate::encoding::keys::Area;
 use crate::encoding::rows::Truncated;
-use crate::encoding::table::row::{self, RowKey};
 use crate::ids::{Offset, PartitionId};
 
 const NAME: &CStr = c"jangbu-rows-that-mean-nothing";
@@ -92,7 +92,7 @@ impl Starts {
         self.change(id, |known| known.start = known.start.min(start));
     }
 
-    /// Another table of a log that is known begins.
+    /// Another key index of a log that is known begins.
     pub(crate) fn reset(&self, id: PartitionId) {
         self.pending.lock().remove(&id);
         self.change(id, |known| (known.start, known.passed) = (Offset(0), Offset(0)));

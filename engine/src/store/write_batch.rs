@@ -180,7 +180,7 @@ pub(crate) fn entry(key: &[u8], value: &[u8]) -> Option<(PartitionId, Head)> {
 
 /// The same for a compacted batch.
 pub(crate) fn compacted(key: &[u8], value: &[u8]) -> Option<(keys::Area, Head)> {
-    let (area, last) = (keys::Area::of(key)?, keys::settled_offset(key)?);
+    let (area, last) = (keys::Area::of(key)?, keys::compacted_offset(key)?);
     Some((area, record::decode(area.id, crate::ids::Index(last.0.cast_unsigned()), value).ok()?))
 }
 

@@ -1,7 +1,7 @@
 //! What the engine's handles and threads share: the database, the queues, the caches.
 //!
 //! Invariants:
-//! - The first failure of a write or sync latches: from then on everything answers `Closed`.
+//! - The first failure of a write or sync latches: from then on everything returns `Closed`.
 //! - RocksDB is dropped in `close`, when no thread and no read holds it any more.
 
 mod joined;
@@ -36,7 +36,7 @@ use crate::store::directory::{Contents, Directory};
 use crate::store::format;
 use crate::store::groups::Groups;
 use crate::store::read_gate::ReadGate;
-use crate::store::room::Room;
+use crate::store::semaphore::Semaphore;
 use crate::store::shared::{self, copies};
 use crate::store::starts::Starts;
 use crate::write::apply::Unapplied;
@@ -80,7 +80,7 @@ pub(crate) struct Core {
     pub(crate) changed_logs: Mutex<std::collections::BTreeSet<crate::ids::PartitionId>>,
     /// Log threads that have not ended.
     pub(crate) running: AtomicUsize,
-    pub(crate) room: Room,
+    pub(crate) queue_budget: Semaphore,
     pub(crate) buckets: Mutex<Buckets>,
     pub(crate) counters: Counters,
     pub(crate) write_latency: Latency,
@@ -168,7 +168,7 @@ impl Core {
             overwrites: AtomicBool::new(false),
             changed_logs: Mutex::default(),
             running: AtomicUsize::new(0),
-            room: Room::new(options.queue_bytes_max),
+            queue_budget: Semaphore::new(options.queue_bytes_max),
             buckets: Mutex::new(buckets),
             counters: Counters::default(),
             write_latency: Latency::default(),
@@ -184,8 +184,8 @@ impl Core {
     /// Applies the sizes that do not need RocksDB to be reopened.
     pub(crate) fn set_sizes(&self, options: &crate::options::Options) {
         self.sizes.set(options);
-        self.room.set_bytes_max(options.queue_bytes_max);
-        self.unsynced.set_room(options.queue_bytes_max);
+        self.queue_budget.set_bytes_max(options.queue_bytes_max);
+        self.unsynced.set_budget(options.queue_bytes_max);
         self.buckets.lock().set_sizes(options);
     }
 
@@ -199,22 +199,22 @@ impl Core {
         self.closed.load(Ordering::Acquire)
     }
 
-    /// Takes nothing more. Waiting callers answer `Closed`.
+    /// Takes nothing more. Waiting callers get `Closed`.
     pub(crate) fn stop_taking(&self) {
         self.closed.store(true, Ordering::Release);
         self.commands.close();
-        // What is still answered before its sync is covered by the last sync of the log threads.
+        // What is still completed before its sync is covered by the last sync of the log threads.
         self.unsynced.close();
-        self.room.close();
+        self.queue_budget.close();
         self.checkpoints.wake();
     }
 
     /// Copies the shared SST files of the last flushes and compactions, if copies are made. Nothing may be written afterwards.
     pub(crate) fn finish_copies(&self) {
-        let room_bytes = self.shared_repairs.lock().room_bytes.take().filter(|_| !self.is_failed());
-        let Some((room_bytes, db)) = room_bytes.zip(self.database()) else { return };
+        let free_bytes = self.shared_repairs.lock().free_bytes.take().filter(|_| !self.is_failed());
+        let Some((free_bytes, db)) = free_bytes.zip(self.database()) else { return };
         db.raw().cancel_all_background_work(true);
-        if let Err(error) = copies::update(&db, room_bytes) {
+        if let Err(error) = copies::update(&db, free_bytes) {
             tracing::warn!(%error, "cannot copy the shared SST files");
         }
     }
@@ -268,7 +268,7 @@ impl Core {
         self.failure.lock().clone()
     }
 
-    /// Takes room for `bytes`, changes `partition`'s state with `change` and sends what that asks for
+    /// Takes `bytes` from the queue budget, changes `partition`'s state with `change` and sends what that asks for
     /// to the writer, in one order. `None` from `change` means there is nothing to do.
     pub(crate) fn submit(
         &self,
@@ -293,22 +293,22 @@ impl Core {
         done: &mut Option<Completion>,
         change: impl FnOnce(&mut State) -> Result<Option<Change>>,
     ) -> Result<bool> {
-        self.room.take(bytes)?;
+        self.queue_budget.take(bytes)?;
         self.send_or_give_back(partition, bytes, done, change)
     }
 
-    /// As [`Core::submit`] for a lazy command, but never waits for room: a log thread may call it.
+    /// As [`Core::submit`] for a lazy command, but never waits for the queue budget: a log thread may call it.
     pub(crate) fn submit_now(
         &self,
         partition: &Arc<Partition>,
         bytes: usize,
         change: impl FnOnce(&mut State) -> Result<Option<Change>>,
     ) -> Result<()> {
-        self.room.take_now(bytes);
+        self.queue_budget.take_now(bytes);
         self.send_or_give_back(partition, bytes, &mut None, change).map(drop)
     }
 
-    /// The caller has taken room for `bytes`, which is given back unless a command is sent.
+    /// The caller has taken `bytes` from the queue budget, which are given back unless a command is sent.
     fn send_or_give_back(
         &self,
         partition: &Arc<Partition>,
@@ -318,7 +318,7 @@ impl Core {
     ) -> Result<bool> {
         let sent = self.change_and_send(partition, bytes, done, change);
         if !matches!(sent, Ok(true)) {
-            self.room.give_back(bytes);
+            self.queue_budget.give_back(bytes);
         }
         sent
     }
@@ -338,7 +338,7 @@ impl Core {
             return Ok(false);
         };
         self.tail_cache.record(partition, seq, cached, freed);
-        let relaxed = partition.answers.relaxed.load(Ordering::Acquire);
+        let relaxed = partition.completions.relaxed.load(Ordering::Acquire);
         let partition = Some(Arc::clone(partition));
         let delay = match (matches!(op, Op::Append { .. }), relaxed) {
             (false, _) => Delay::None,

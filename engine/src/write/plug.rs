@@ -42,11 +42,11 @@ pub fn around<F: Future>(mut task: Pin<&mut F>) -> impl Future<Output = F::Outpu
 /// Wakes `waker` at the end of the current hold, or at once if there is none.
 pub(crate) fn wake(waker: &Waker) {
     let defer = |deferred: &mut Vec<Waker>| {
-        let has_room = deferred.len() < DEFERRED_MAX;
-        if has_room && !deferred.iter().rev().take(COMPARED_MAX).any(|it| it.will_wake(waker)) {
+        let has_capacity = deferred.len() < DEFERRED_MAX;
+        if has_capacity && !deferred.iter().rev().take(COMPARED_MAX).any(|it| it.will_wake(waker)) {
             deferred.push(waker.clone());
         }
-        has_room
+        has_capacity
     };
     if !(IS_HELD.get() && DEFERRED.with_borrow_mut(defer)) {
         waker.wake_by_ref();

@@ -4,7 +4,7 @@
 //!
 //! Invariants:
 //! - At most `bytes_max` and one command more are accepted and not yet durable, plus one small row for each abort marker applied.
-//! - Room is taken before any lock of a partition, and pushing never blocks.
+//! - The queue budget is taken before any lock of a partition, and pushing never blocks.
 //! - One thread at a time has taken items and not yet given its turn back.
 //! - After `close` nothing gets in; what is in still comes out.
 
@@ -22,7 +22,7 @@ use self::gathering::Gathering;
 use super::plug;
 
 /// A backlog of this size is worth a second thread, which writes it while the first one syncs. It is far below the smallest bound
-/// of the queue, so a caller never waits for room behind its own plug.
+/// of the queue, so a caller never waits for the queue budget behind its own plug.
 const BACKLOG_BYTES: usize = 256 << 10;
 const BACKLOG_ITEMS: usize = 64;
 
@@ -34,7 +34,7 @@ pub(crate) enum Delay {
     Plug {
         bytes: usize,
     },
-    /// Also the sync in progress, and the callers which that answers.
+    /// Also the sync in progress, and the callers whose writes it completes.
     Group {
         bytes: usize,
     },
@@ -263,21 +263,21 @@ mod tests {
     use std::sync::mpsc;
 
     use super::{BACKLOG_BYTES, BACKLOG_ITEMS, Delay, Queue};
-    use crate::store::room::Room;
+    use crate::store::semaphore::Semaphore;
 
     #[test]
-    fn room_is_waited_for_and_closing_ends_the_wait() {
-        let room = Arc::new(Room::new(10));
-        room.take(10).unwrap();
+    fn the_budget_is_waited_for_and_closing_ends_the_wait() {
+        let budget = Arc::new(Semaphore::new(10));
+        budget.take(10).unwrap();
         let (sender, receiver) = mpsc::channel();
-        let waiting = Arc::clone(&room);
+        let waiting = Arc::clone(&budget);
         let thread = std::thread::spawn(move || sender.send(waiting.take(1).is_ok()).unwrap());
         assert!(receiver.try_recv().is_err());
-        room.give_back(10);
+        budget.give_back(10);
         assert!(receiver.recv().unwrap());
         thread.join().unwrap();
-        room.close();
-        assert!(room.take(1).is_err());
+        budget.close();
+        assert!(budget.take(1).is_err());
     }
 
     #[test]

@@ -2,9 +2,9 @@
 //! then after frames, which bounds their replay.
 //!
 //! Invariants:
-//! - At most [`SYNC_DELAY_MAX`] after such an answer the sync that covers it begins.
+//! - At most [`SYNC_DELAY_MAX`] after such a completion the sync that covers it begins.
 //! - Its bytes count as accepted and not durable until then, so that a slow disk holds callers back; they are synced
-//!   at once when they take up a good part of that room, so that the delay itself does not.
+//!   at once when they take up a good part of that budget, so that the delay itself does not.
 //! - Whoever syncs takes over what is held *before* the sync, so that the sync covers it.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -15,9 +15,9 @@ use jangbu_panics::sync::{Condvar, Mutex};
 use crate::write::core::Core;
 use crate::write::{apply, sync};
 
-/// How long what is answered before its sync waits for it.
+/// How long what is completed before its sync waits for it.
 const SYNC_DELAY_MAX: Duration = Duration::from_millis(50);
-/// What is held is synced at once when it is one part in this many of the room for what is not durable.
+/// What is held is synced at once when it is one part in this many of the budget for what is not durable.
 const HELD_PART: usize = 4;
 /// The rows of a frame are synced after this long, ...
 const FRAME_DELAY_MAX: Duration = Duration::from_secs(1);
@@ -33,30 +33,30 @@ struct Held {
     closed: bool,
 }
 
-/// What is written and answered, and not yet synced.
+/// What is written and completed, and not yet synced.
 #[derive(Debug)]
 pub(crate) struct Unsynced {
     held: Mutex<Held>,
     changed: Condvar,
-    room_bytes: AtomicUsize,
+    budget_bytes: AtomicUsize,
 }
 
 impl Unsynced {
-    /// Holds nothing; `room_bytes` is the room for what is accepted and not durable.
-    pub(crate) fn new(room_bytes: usize) -> Self {
+    /// Holds nothing; `budget_bytes` is the budget for what is accepted and not durable.
+    pub(crate) fn new(budget_bytes: usize) -> Self {
         let (held, changed) = (Mutex::default(), Condvar::new());
-        Self { held, changed, room_bytes: room_bytes.into() }
+        Self { held, changed, budget_bytes: budget_bytes.into() }
     }
 
-    pub(crate) fn set_room(&self, room_bytes: usize) {
-        self.room_bytes.store(room_bytes, Ordering::Relaxed);
+    pub(crate) fn set_budget(&self, budget_bytes: usize) {
+        self.budget_bytes.store(budget_bytes, Ordering::Relaxed);
     }
 
     /// Holds `bytes` more, which are written.
     pub(crate) fn hold(&self, bytes: usize) {
         let mut held = self.held.lock();
         held.bytes += bytes;
-        let is_full = held.bytes >= self.room_bytes.load(Ordering::Relaxed) / HELD_PART;
+        let is_full = held.bytes >= self.budget_bytes.load(Ordering::Relaxed) / HELD_PART;
         self.schedule(&mut held, if is_full { Duration::ZERO } else { SYNC_DELAY_MAX });
     }
 
@@ -116,7 +116,7 @@ pub(crate) fn run(core: &Core) {
         let _ = sync::sync(core, &db);
         drop((db, syncing));
         let _ = apply::durable(core);
-        core.room.give_back(bytes);
+        core.queue_budget.give_back(bytes);
     }
 }
 
@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_held_waits_unless_it_takes_up_a_quarter_of_the_room() {
+    fn what_is_held_waits_unless_it_takes_up_a_quarter_of_the_budget() {
         let unsynced = Unsynced::new(4_000);
         unsynced.hold(999);
         let begun = Instant::now();

@@ -2,7 +2,7 @@
 //!
 //! Invariants:
 //! - A command's `done` is called once, after the sync that made it durable, in the order of commands; a
-//!   relaxed log's batches are answered before it (`relaxed.rs`).
+//!   relaxed log's batches are completed before it (`relaxed.rs`).
 //! - A sync is never retried: what the kernel dropped after a failed one cannot be known.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -14,7 +14,7 @@ use crate::state::completion::Completion;
 use crate::store::db::Db;
 use crate::write::core::Core;
 
-/// Makes everything written durable; answers the latched error after a failure.
+/// Makes everything written durable; returns the latched error after a failure.
 pub(crate) fn sync(core: &Core, db: &Db) -> Result<()> {
     if let Some(error) = core.failure() {
         return Err(error);
@@ -32,13 +32,13 @@ pub(super) fn now(core: &Core, db: &Db) -> Result<()> {
     let _syncing = core.syncing.lock();
     let held = core.unsynced.take();
     let result = sync(core, db);
-    core.room.give_back(held);
+    core.queue_budget.give_back(held);
     result
 }
 
-/// Gives back the room of `commands` and calls their `done` with `result`.
+/// Gives back the budget of `commands` and calls their `done` with `result`.
 pub(crate) fn complete(core: &Core, commands: Vec<Command>, result: &Result<()>) {
-    core.room.give_back(commands.iter().map(|command| command.bytes).sum());
+    core.queue_budget.give_back(commands.iter().map(|command| command.bytes).sum());
     notify(core, commands, result);
 }
 
@@ -50,7 +50,7 @@ pub(super) fn notify(core: &Core, commands: Vec<Command>, result: &Result<()>) {
         core.counters.append.observe_duration(now.duration_since(command.accepted));
         call(done, result);
         if let Some(partition) = command.partition {
-            partition.answers.called();
+            partition.completions.called();
         }
     }
 }

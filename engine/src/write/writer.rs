@@ -79,7 +79,7 @@ fn commit(core: &Core, mut commands: Vec<Command>, turn: Turn<'_, Command>) {
     // A barrier has no rows that RocksDB could refuse.
     let has_barrier = commands.iter().any(|command| matches!(command.op, Op::Barrier));
     let Some(db) = (if has_barrier { core.writable() } else { core.database() }) else {
-        answer_relaxed(core, &mut commands);
+        complete_before_sync(core, &mut commands);
         let _order = (core.syncing.lock(), core.completing.lock());
         return sync::complete(core, commands, &Err(Error::Closed));
     };
@@ -93,7 +93,7 @@ fn commit(core: &Core, mut commands: Vec<Command>, turn: Turn<'_, Command>) {
             return core.unsynced.hold(bytes_of(&commands));
         }
         let _ = apply::durable(core);
-        return core.room.give_back(bytes_of(&commands));
+        return core.queue_budget.give_back(bytes_of(&commands));
     }
     // Taken before the turn is given back: whoever writes next syncs next.
     let syncing = core.syncing.lock();
@@ -130,7 +130,7 @@ fn commit(core: &Core, mut commands: Vec<Command>, turn: Turn<'_, Command>) {
             result.is_err() || commands.iter().all(is_applied),
             "RocksDB has a command before it completes"
         );
-        core.room.give_back(pinned);
+        core.queue_budget.give_back(pinned);
     }
     let waiting = commands.iter().filter(|command| command.done.is_some()).count();
     group.expect(waiting, bytes_of(&commands), begun.elapsed());
@@ -140,7 +140,7 @@ fn commit(core: &Core, mut commands: Vec<Command>, turn: Turn<'_, Command>) {
     });
     if is_early {
         let _ = apply::durable(core);
-        core.room.give_back(pinned);
+        core.queue_budget.give_back(pinned);
     }
 }
 
@@ -182,7 +182,7 @@ pub(crate) fn write_queued(core: &Core) -> Vec<Command> {
 
 #[cfg(feature = "simulation")]
 pub(crate) fn write_group(core: &Core, commands: &mut [Command]) {
-    let Some(db) = core.writable() else { return answer_relaxed(core, commands) };
+    let Some(db) = core.writable() else { return complete_before_sync(core, commands) };
     Writer::new(core, &db).take_in(commands);
     if let Err(error) = db.assume_synced() {
         core.fail(&error);
@@ -201,7 +201,7 @@ pub(crate) fn complete_relaxed(core: &Core, mut has_begun: bool) -> Vec<Command>
     };
     let taken = (!core.commands.is_empty()).then(|| core.commands.drain(needs_no_sync)).flatten();
     let mut commands = taken.map(|(commands, _turn)| commands).unwrap_or_default();
-    answer_relaxed(core, &mut commands);
+    complete_before_sync(core, &mut commands);
     commands
 }
 
@@ -220,7 +220,7 @@ impl Drop for End<'_> {
             return;
         }
         while let Some((mut commands, _turn)) = next_group(self.core) {
-            answer_relaxed(self.core, &mut commands);
+            complete_before_sync(self.core, &mut commands);
             sync::complete(self.core, commands, &Err(Error::Closed));
         }
         // Lazy commands behind the last group are not durable yet; a failure has latched already.
@@ -262,9 +262,9 @@ fn bytes_of<'a>(commands: impl IntoIterator<Item = &'a Command>) -> usize {
     commands.into_iter().map(|command| command.bytes).sum()
 }
 
-/// Answers the appends that need not wait for the sync. The others are counted,
+/// Completes the appends that need not wait for the sync. The others are counted,
 /// which holds back what comes behind them. Called within the turn, so in the order of commands.
-fn answer_relaxed(core: &Core, commands: &mut [Command]) {
+fn complete_before_sync(core: &Core, commands: &mut [Command]) {
     plug::hold(|| {
         for command in commands {
             let Some(partition) = command.partition.as_ref().filter(|_| command.done.is_some())
@@ -272,7 +272,7 @@ fn answer_relaxed(core: &Core, commands: &mut [Command]) {
                 continue;
             };
             let early = command.is_relaxed() && !core.is_failed();
-            if partition.answers.now_or_wait(early)
+            if partition.completions.now_or_wait(early)
                 && let Some(done) = command.done.take()
             {
                 core.counters.append.observe_duration(command.accepted.elapsed());
@@ -319,13 +319,13 @@ impl<'db> Writer<'db> {
         self.home(Home::Meta)
     }
 
-    /// Logs commands as one group, and answers those that need not wait for the sync.
+    /// Logs commands as one group, and completes those that need not wait for the sync.
     fn take_in(&mut self, commands: &mut [Command]) -> Route {
-        let (core, mut route, mut is_answered) = (self.core, Route::Journal, false);
+        let (core, mut route, mut is_completed) = (self.core, Route::Journal, false);
         if !core.is_failed() {
             let before_sync = |commands: &mut [Command]| {
-                answer_relaxed(core, commands);
-                is_answered = true;
+                complete_before_sync(core, commands);
+                is_completed = true;
             };
             // Every step may sync, as when it creates a bucket or a payload file, and so every step may hang.
             match core.write_latency.measure(|| self.write(commands, before_sync)) {
@@ -333,8 +333,8 @@ impl<'db> Writer<'db> {
                 Err(error) => core.fail(&error),
             }
         }
-        if !is_answered {
-            answer_relaxed(core, commands);
+        if !is_completed {
+            complete_before_sync(core, commands);
         }
         route
     }
@@ -378,7 +378,7 @@ impl<'db> Writer<'db> {
         if has_relaxed || route == Route::Frame || commands.iter().all(|it| it.done.is_none()) {
             self.db.write_journal(has_relaxed)?;
         }
-        // A family that is held keeps the tables of its bucket from going.
+        // A family that is held keeps the SST files of its bucket from going.
         self.bucket = None;
         // Without the lock, this could be a checkpoint's batch that is in the journal and cannot be applied yet. The effects
         // would then stay pending after the next sync.
@@ -438,19 +438,19 @@ impl<'db> Writer<'db> {
                 self.put_log_start(partition.id, cut.log_start, batch);
                 self.truncate(partition, cut.from, cut.to_last, batch)?;
                 self.delete_epochs(partition.id, &cut.epochs, batch);
-                self.cut_sparse(partition.id, &cut.sparse, cut.settled.as_ref(), batch);
+                self.cut_sparse(partition.id, &cut.sparse, cut.behind_compacted.as_ref(), batch);
             }
-            (Op::Purge { row, epochs, all, settled, log_start }, Some(partition)) => {
+            (Op::Purge { row, epochs, all, compacted_end, log_start }, Some(partition)) => {
                 self.put_log_start(partition.id, *log_start, batch);
-                self.purge(partition, row, *all, *settled, batch);
+                self.purge(partition, row, *all, *compacted_end, batch);
                 self.delete_epochs(partition.id, epochs, batch);
             }
-            (Op::Reset { row, log_start, epochs, table }, Some(partition)) => {
+            (Op::Reset { row, log_start, epochs, compaction_rows }, Some(partition)) => {
                 self.clear(partition, batch)?;
                 self.delete_epochs(partition.id, epochs, batch);
                 self.put_purged(partition.id, row, batch);
                 self.put_log_start(partition.id, Some(*log_start), batch);
-                self.change_rows(table, batch);
+                self.change_rows(compaction_rows, batch);
             }
             (Op::Delete, Some(partition)) => self.delete(partition, batch)?,
             (_, None) => return Err(Error::Closed),

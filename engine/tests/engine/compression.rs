@@ -246,15 +246,15 @@ fn damage_to_a_compressed_file_loses_at_most_the_blocks_that_it_touches() {
         write(&engine, Flushes, 1, 600, 1000);
         assert!(size(&engine, Flushes) < 200_000);
         drop(engine);
-        let table = files(dir.path())
+        let sst_file = files(dir.path())
             .into_iter()
             .rfind(|path| path.extension() == Some("sst".as_ref()))
             .unwrap();
-        let mut bytes = fs::read(&table).unwrap();
+        let mut bytes = fs::read(&sst_file).unwrap();
         let length = bytes.len();
         bytes[length / 3..][..16].fill(0);
         bytes.truncate(if loses_footer { length - 60 } else { length });
-        fs::write(table, bytes).unwrap();
+        fs::write(sst_file, bytes).unwrap();
         if loses_footer {
             jangbu_engine::inspect::repair(dir.path()).unwrap();
         }

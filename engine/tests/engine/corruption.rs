@@ -1,6 +1,6 @@
 //! Bytes that changed on disk are an error, never an entry.
 //!
-//! Buckets are small, so that closed ones lie in table files; one byte in the middle of them is flipped
+//! Buckets are small, so that closed ones lie in SST files; one byte in the middle of them is flipped
 //! behind the engine's back.
 
 use std::path::{Path, PathBuf};
@@ -10,15 +10,15 @@ use jangbu_engine::{Engine, Error, Offset, Options, PartitionId};
 
 use crate::fixture::{append, batch_entry, indexes, log, open, small};
 
-fn tables(dir: &Path) -> Vec<PathBuf> {
-    let mut tables: Vec<_> = std::fs::read_dir(dir.join("store"))
+fn sst_files(dir: &Path) -> Vec<PathBuf> {
+    let mut sst_files: Vec<_> = std::fs::read_dir(dir.join("store"))
         .unwrap()
         .map(|entry| entry.unwrap().path())
         .filter(|path| path.extension().is_some_and(|extension| extension == "sst"))
         .filter(|path| path.metadata().unwrap().len() > 50_000)
         .collect();
-    tables.sort();
-    tables
+    sst_files.sort();
+    sst_files
 }
 
 fn flip(file: &Path) {
@@ -40,7 +40,7 @@ fn flip_in_batch(file: &Path, offset: u64) -> bool {
     found.inspect(|at| flip_at(file, at + 100)).is_some()
 }
 
-/// Writes some buckets; returns their tables, oldest first.
+/// Writes some buckets; returns their SST files, oldest first.
 fn fill(dir: &Path) -> Vec<PathBuf> {
     let engine = open(dir, small());
     let log = log(&engine, 1);
@@ -48,10 +48,10 @@ fn fill(dir: &Path) -> Vec<PathBuf> {
         append(&log, vec![batch_entry(index, 1, 1, 975)]);
     }
     engine.close().unwrap();
-    // A start writes what the write-ahead log held into tables.
+    // A start writes what the write-ahead log held into SST files.
     open(dir, small()).close().unwrap();
-    let files = tables(dir);
-    assert!(files.len() > 2, "{} tables prove nothing", files.len());
+    let files = sst_files(dir);
+    assert!(files.len() > 2, "{} SST files prove nothing", files.len());
     files
 }
 
@@ -59,7 +59,7 @@ fn fill(dir: &Path) -> Vec<PathBuf> {
 fn damage_in_the_list_of_logs_is_reported_as_a_damaged_store() {
     let dir = tempfile::tempdir().unwrap();
     fill(dir.path());
-    // A table's properties hold the name of its column family.
+    // An SST file's properties hold the name of its column family.
     let files = std::fs::read_dir(dir.path().join("store")).unwrap().map(|e| e.unwrap().path());
     let is_meta = |file: &PathBuf| {
         file.extension().is_some_and(|extension| extension == "sst")
@@ -74,14 +74,14 @@ fn damage_in_the_list_of_logs_is_reported_as_a_damaged_store() {
 fn a_log_whose_tail_is_corrupt_opens_with_a_fault() {
     let dir = tempfile::tempdir().unwrap();
     let last = fill(dir.path()).into_iter().filter(|file| flip_in_batch(file, 299)).count();
-    assert_eq!(last, 1, "tables hold the last batch");
+    assert_eq!(last, 1, "SST files hold the last batch");
     let engine = open(dir.path(), small());
     assert_eq!(log(&engine, 1).faults().entries[0].offsets, Offset(299)..Offset(300));
     append(&log(&engine, 2), vec![batch_entry(0, 1, 1, 10)]);
 }
 
 #[test]
-fn a_last_batch_that_fails_its_own_checksum_is_a_fault_though_its_table_is_whole() {
+fn a_last_batch_that_fails_its_own_checksum_is_a_fault_though_its_sst_file_is_whole() {
     let dir = tempfile::tempdir().unwrap();
     let engine = open(dir.path(), small());
     let mut rotten = batch_entry(1, 1, 1, 1000);
@@ -95,7 +95,7 @@ fn a_last_batch_that_fails_its_own_checksum_is_a_fault_though_its_table_is_whole
 }
 
 #[test]
-fn a_flipped_byte_in_a_table_is_corruption_and_the_rest_stays_readable() {
+fn a_flipped_byte_in_an_sst_file_is_corruption_and_the_rest_stays_readable() {
     let dir = tempfile::tempdir().unwrap();
     let files = fill(dir.path());
     flip(&files[0]);
@@ -110,7 +110,7 @@ fn a_flipped_byte_in_a_table_is_corruption_and_the_rest_stays_readable() {
         }
     };
     assert!(matches!(error, Error::Corrupt { .. }), "{error}");
-    assert!(from < Offset(100), "the damage is in the first table, and the read came to {from}");
+    assert!(from < Offset(100), "the damage is in the first SST file, and the read came to {from}");
     append(&log, vec![batch_entry(300, 1, 1, 1000)]);
     assert_eq!(indexes(&log.read(Offset(300), Offset(301), 1).unwrap()), [300]);
 }

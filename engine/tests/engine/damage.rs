@@ -21,8 +21,8 @@ use crate::keyed::{Read, batch, entry, read_all, records_of};
 
 const PLAIN: u32 = 1;
 const TRIMMED: u32 = 2;
-const TABLE: u32 = 3;
-const LOGS: [u32; 3] = [PLAIN, TRIMMED, TABLE];
+const COMPACTED: u32 = 3;
+const LOGS: [u32; 3] = [PLAIN, TRIMMED, COMPACTED];
 const LABEL_BYTES: usize = 12;
 
 pub(crate) type Files = BTreeMap<PathBuf, Vec<u8>>;
@@ -95,8 +95,8 @@ pub(crate) fn served(engine: &Engine, id: u32) -> Vec<Read> {
     records_of(&read_all(&log, log.state().log_start_offset.0, 1 << 20))
 }
 
-pub(crate) fn compact(table: &PartitionLog) {
-    let until = table.state().end_offset;
+pub(crate) fn compact(compacted: &PartitionLog) {
+    let until = compacted.state().end_offset;
     let rules = CleanRules {
         until,
         now_ms: 1,
@@ -104,16 +104,16 @@ pub(crate) fn compact(table: &PartitionLog) {
         kept: [].into(),
         bytes_max: 1 << 20,
     };
-    while !table.clean(&rules).unwrap().is_finished {}
+    while !compacted.clean(&rules).unwrap().is_finished {}
 }
 
 /// Purges, compacts and relocates, which leaves stale copies.
 pub(crate) fn maintain(engine: &Engine, term: u64) {
-    let (trimmed, table) = (log(engine, TRIMMED), log(engine, TABLE));
+    let (trimmed, compacted) = (log(engine, TRIMMED), log(engine, COMPACTED));
     let index = Index(trimmed.state().last.unwrap().index.0 - 1);
     trimmed.purge(LogId { term: Term(term), index }).unwrap();
-    compact(&table);
-    table.purge(table.settled().unwrap().upto).unwrap();
+    compact(&compacted);
+    compacted.purge(compacted.settled().unwrap().upto).unwrap();
     reclaim(engine, true);
 }
 
@@ -130,11 +130,11 @@ fn history(rng: &mut impl Rng) -> History {
     for term in 1..=3 {
         earlier = files(dir.path());
         let engine = open(dir.path(), options(false));
-        log(&engine, TABLE).set_keyed(true).unwrap();
+        log(&engine, COMPACTED).set_keyed(true).unwrap();
         for round in 0..8 {
             write(&engine, PLAIN, term, if rng.random_bool(0.2) { 34_000 } else { 500 });
             write(&engine, TRIMMED, term, if rng.random_bool(0.8) { 34_000 } else { 500 });
-            write(&engine, TABLE, term, 300);
+            write(&engine, COMPACTED, term, 300);
             if round == 4 && term > 1 {
                 maintain(&engine, term);
             }
@@ -221,10 +221,10 @@ fn assert_serves(dir: &Path, history: &History, case: &str) {
         assert!(id == TRIMMED || found.len() == expected.len(), "{case}: log {id} grew");
         write(&engine, id, 4, 10);
     }
-    let table = log(&engine, TABLE);
-    table.set_keyed(true).unwrap();
-    while !table.build_key_index(table.state().end_offset, 1 << 20).unwrap() {}
-    assert!(table.get(b"0", table.state().end_offset).unwrap().is_some(), "{case}");
+    let compacted = log(&engine, COMPACTED);
+    compacted.set_keyed(true).unwrap();
+    while !compacted.build_key_index(compacted.state().end_offset, 1 << 20).unwrap() {}
+    assert!(compacted.get(b"0", compacted.state().end_offset).unwrap().is_some(), "{case}");
     engine.close().unwrap();
     assert_eq!(Store::open(dir).unwrap().verify(|_, _| ()).unwrap().problems, [], "{case}");
 }
@@ -337,9 +337,9 @@ fn large_batches_are_served_without_their_rows_unless_they_were_punched_out() {
 #[test]
 fn what_a_crash_leaves_is_removed_and_not_set_aside() {
     let mut left = large_batches(0);
-    let table = left.iter().find(|file| is_of("family bucket", *file)).unwrap().1.clone();
+    let sst_file = left.iter().find(|file| is_of("family bucket", *file)).unwrap().1.clone();
     let strays = ["store/000900.sst", "payloads/bucket-08-0000000900"];
-    left.extend(strays.map(|path| (path.into(), table.clone())));
+    left.extend(strays.map(|path| (path.into(), sst_file.clone())));
     let dir = directory(&left);
     assert_eq!(repair(dir.path()).unwrap(), Repair::NotNeeded);
     assert!(files(dir.path()) == left, "a repair that is not needed changes nothing");

@@ -62,10 +62,10 @@ impl Node {
     fn files(&self) -> Vec<PathBuf> {
         let all =
             fs::read_dir(self.dir.path().join("store")).unwrap().map(|file| file.unwrap().path());
-        let tables =
+        let sst_files =
             all.filter(|path| path.extension().is_some_and(|extension| extension == "sst"));
         let mut files: Vec<_> =
-            tables.filter(|path| find(path, b"namebucket-").is_some()).collect();
+            sst_files.filter(|path| find(path, b"namebucket-").is_some()).collect();
         files.sort();
         [files, payload_files(self.dir.path())].concat()
     }

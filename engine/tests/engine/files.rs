@@ -1,4 +1,4 @@
-//! Table files, buckets and their memory follow the data that is stored, not the number of flushes.
+//! SST files, buckets and their memory follow the data that is stored, not the number of flushes.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -35,12 +35,12 @@ fn maintain(engine: &Engine) {
     engine.merge_small_files().unwrap();
 }
 
-fn tables(engine: &Engine, family: &str) -> u64 {
+fn sst_files(engine: &Engine, family: &str) -> u64 {
     let levels = engine.store_stats().unwrap().levels;
     levels.iter().filter(|level| level.family == family).map(|level| level.files).sum()
 }
 
-fn table_paths(dir: &Path) -> Vec<PathBuf> {
+fn sst_paths(dir: &Path) -> Vec<PathBuf> {
     let files = std::fs::read_dir(dir.join("store")).unwrap().map(|file| file.unwrap().path());
     files.filter(|path| path.extension().is_some_and(|extension| extension == "sst")).collect()
 }
@@ -60,22 +60,22 @@ fn assert_whole(engine: &Engine, count: u64) {
 }
 
 #[test]
-fn idle_periods_after_small_writes_leave_no_tables() {
+fn idle_periods_after_small_writes_leave_no_sst_files() {
     let dir = tempfile::tempdir().unwrap();
     let engine = open(dir.path(), options());
     trickle(&engine, 0..30, |engine| engine.release_memory().unwrap());
     flush(&engine);
-    assert_eq!(tables(&engine, "buckets"), 1);
+    assert_eq!(sst_files(&engine, "buckets"), 1);
 }
 
 #[test]
-fn a_bucket_with_many_small_tables_is_rewritten() {
+fn a_bucket_with_many_small_sst_files_is_rewritten() {
     let dir = tempfile::tempdir().unwrap();
     let engine = open(dir.path(), options());
     trickle(&engine, 0..60, |engine| {
         flush(engine);
         maintain(engine);
-        assert!(tables(engine, "buckets") <= 17 + 3, "and one for each of three rewrites");
+        assert!(sst_files(engine, "buckets") <= 17 + 3, "and one for each of three rewrites");
     });
     assert_eq!(engine.stats().buckets, 2, "one for appends and one for relocated entries");
     engine.close().unwrap();
@@ -85,7 +85,7 @@ fn a_bucket_with_many_small_tables_is_rewritten() {
 #[test]
 fn many_small_buckets_hold_no_memory_and_are_merged() {
     let dir = tempfile::tempdir().unwrap();
-    // This budget closes a bucket at four tables.
+    // This budget closes a bucket at four SST files.
     let engine = open_within(dir.path(), 0);
     trickle(&engine, 0..80, |engine| {
         flush(engine);
@@ -99,48 +99,48 @@ fn many_small_buckets_hold_no_memory_and_are_merged() {
 }
 
 #[test]
-fn a_store_with_more_tables_than_descriptors_is_read_within_the_budget() {
+fn a_store_with_more_sst_files_than_descriptors_is_read_within_the_budget() {
     const BUDGET: usize = 48;
     let dir = tempfile::tempdir().unwrap();
     let engine = open_within(dir.path(), 800);
     trickle(&engine, 0..120, flush);
-    assert_eq!(tables(&engine, "buckets"), 120);
+    assert_eq!(sst_files(&engine, "buckets"), 120);
     engine.close().unwrap();
     let engine = open_within(dir.path(), BUDGET);
-    assert!(tables(&engine, "buckets") <= 10, "{}", tables(&engine, "buckets"));
+    assert!(sst_files(&engine, "buckets") <= 10, "{}", sst_files(&engine, "buckets"));
     assert_whole(&engine, 120);
     trickle(&engine, 120..200, |engine| {
         flush(engine);
         drop_dead(engine);
     });
     assert_whole(&engine, 200);
-    assert!(table_paths(dir.path()).len() > engine.descriptors());
+    assert!(sst_paths(dir.path()).len() > engine.descriptors());
     assert!(open_files(dir.path()) <= engine.descriptors(), "{}", open_files(dir.path()));
 }
 
 #[test]
-fn a_missing_table_is_noticed_at_the_start_among_many() {
+fn a_missing_sst_file_is_noticed_at_the_start_among_many() {
     let dir = tempfile::tempdir().unwrap();
     let engine = open(dir.path(), options());
     trickle(&engine, 0..40, flush);
     engine.close().unwrap();
-    // Opening once more removes the tables that compactions have replaced.
+    // Opening once more removes the SST files that compactions have replaced.
     open(dir.path(), options()).close().unwrap();
-    let mut tables = table_paths(dir.path());
-    tables.sort();
+    let mut sst_files = sst_paths(dir.path());
+    sst_files.sort();
     // The newest are of other families, which a start may compact away.
-    tables.truncate(35);
+    sst_files.truncate(35);
     let aside = dir.path().join("aside");
-    for table in tables.iter().step_by(10) {
-        std::fs::rename(table, &aside).unwrap();
+    for sst_file in sst_files.iter().step_by(10) {
+        std::fs::rename(sst_file, &aside).unwrap();
         let opened = Engine::open(dir.path(), options(), Arc::new(|_| ()));
-        assert!(matches!(opened, Err(Error::Damaged { .. })), "{} is missing", table.display());
-        std::fs::rename(&aside, table).unwrap();
+        assert!(matches!(opened, Err(Error::Damaged { .. })), "{} is missing", sst_file.display());
+        std::fs::rename(&aside, sst_file).unwrap();
     }
 }
 
 #[test]
-fn tables_whose_keys_only_grow_are_merged() {
+fn sst_files_whose_keys_only_grow_are_merged() {
     let dir = tempfile::tempdir().unwrap();
     let engine = open(dir.path(), options());
     for number in 0..100 {
@@ -148,6 +148,6 @@ fn tables_whose_keys_only_grow_are_merged() {
         flush(&engine);
         engine.merge_small_files().unwrap();
     }
-    assert!(tables(&engine, "meta") < 25, "{}", tables(&engine, "meta"));
+    assert!(sst_files(&engine, "meta") < 25, "{}", sst_files(&engine, "meta"));
     assert_eq!(engine.node_value("value-000").unwrap().as_deref(), Some(&b"v"[..]));
 }

@@ -24,7 +24,7 @@ fn fill(dir: &Path) {
     append(&log(&engine, 4), vec![batch_entry(0, 1, 1, 70_000)]);
     engine.delete(PartitionId(4)).unwrap();
     engine.close().unwrap();
-    // A start writes what the write-ahead log held into tables.
+    // A start writes what the write-ahead log held into SST files.
     open(dir, small()).close().unwrap();
 }
 
@@ -32,15 +32,15 @@ fn verify(dir: &Path) -> Report {
     Store::open(dir).unwrap().verify(|_, _| ()).unwrap()
 }
 
-fn tables(dir: &Path) -> Vec<PathBuf> {
+fn sst_files(dir: &Path) -> Vec<PathBuf> {
     let entries = std::fs::read_dir(dir.join("store")).unwrap();
     let paths = entries.map(|entry| entry.unwrap().path());
-    let mut tables: Vec<_> = paths
+    let mut sst_files: Vec<_> = paths
         .filter(|path| path.extension().is_some_and(|extension| extension == "sst"))
         .filter(|path| path.metadata().unwrap().len() > 50_000)
         .collect();
-    tables.sort();
-    tables
+    sst_files.sort();
+    sst_files
 }
 
 /// Every file of the store but RocksDB's lock, with its bytes.
@@ -96,11 +96,11 @@ fn a_whole_store_has_no_problem_and_is_not_changed() {
 }
 
 #[test]
-fn every_damaged_table_is_named_and_the_rest_is_still_read() {
+fn every_damaged_sst_file_is_named_and_the_rest_is_still_read() {
     let dir = tempfile::tempdir().unwrap();
     fill(dir.path());
     let whole = verify(dir.path()).entries;
-    let files = tables(dir.path());
+    let files = sst_files(dir.path());
     assert!(files.len() > 2);
     for file in &files {
         let kept = std::fs::read(file).unwrap();
@@ -150,7 +150,7 @@ fn what_is_no_store_is_said_so() {
     assert!(matches!(Store::open(dir.path()), Err(Error::UnknownFormat { .. })));
 }
 
-/// Flips bits near the end of a file: of a table that is the footer.
+/// Flips bits near the end of a file: of an SST file that is the footer.
 fn flip_footer(file: &Path) {
     let mut bytes = std::fs::read(file).unwrap();
     let at = bytes.len() - 4;
@@ -163,16 +163,16 @@ fn refused(dir: &Path) -> Error {
 }
 
 #[test]
-fn verification_ends_wherever_the_index_or_properties_of_a_table_are_damaged() {
+fn verification_ends_wherever_the_index_or_properties_of_an_sst_file_are_damaged() {
     let dir = tempfile::tempdir().unwrap();
     fill(dir.path());
-    let table = tables(dir.path()).pop().unwrap();
-    let intact = std::fs::read(&table).unwrap();
+    let sst_file = sst_files(dir.path()).pop().unwrap();
+    let intact = std::fs::read(&sst_file).unwrap();
     let mut reported = 0;
     for at in (intact.len() - 2500..intact.len()).step_by(25) {
         let mut bytes = intact.clone();
         bytes[at] ^= 1;
-        std::fs::write(&table, bytes).unwrap();
+        std::fs::write(&sst_file, bytes).unwrap();
         let Ok(store) = Store::open(dir.path()) else { continue };
         let problems = store.verify(|_, _| ()).unwrap().problem_count;
         assert!(problems < 100, "{problems} problems from byte {at}");
@@ -190,10 +190,10 @@ fn a_store_that_opens_is_not_repaired() {
 }
 
 #[test]
-fn a_table_that_cannot_be_opened_is_set_aside_and_everything_else_is_there_again() {
+fn an_sst_file_that_cannot_be_opened_is_set_aside_and_everything_else_is_there_again() {
     let dir = tempfile::tempdir().unwrap();
     fill(dir.path());
-    let files = tables(dir.path());
+    let files = sst_files(dir.path());
     let damaged = &files[files.len() / 2];
     std::fs::write(damaged, &std::fs::read(damaged).unwrap()[..10_000]).unwrap();
     assert!(matches!(refused(dir.path()), Error::Damaged { .. }), "a start is refused");
@@ -223,7 +223,7 @@ fn a_table_that_cannot_be_opened_is_set_aside_and_everything_else_is_there_again
             }
         }
     }
-    assert!(missing > 0, "what lay in the table cannot be read");
+    assert!(missing > 0, "what lay in the SST file cannot be read");
     assert_eq!(read.first(), Some(&0));
     assert_eq!(read.last(), Some(&199));
     // Each batch has two records; an entry in fifty is none.

@@ -127,18 +127,18 @@ fn reads_of_the_disk_one_after_the_other_give_every_batch_once_and_nearly_fill_t
 }
 
 #[test]
-fn a_flushed_engine_has_everything_in_tables() {
+fn a_flushed_engine_has_everything_in_sst_files() {
     let dir = tempfile::tempdir().unwrap();
     let engine = open(dir.path(), Options::default());
     engine.set_payload_files(false);
     append(&log(&engine, 1), vec![batch_entry(0, 1, 2, 300_000)]);
-    let tables = || {
+    let sst_files = || {
         let levels = engine.store_stats().unwrap().levels;
         levels.iter().filter(|l| l.family == "buckets").map(|l| l.bytes).sum::<u64>()
     };
-    assert_eq!(tables(), 0, "it would be there without a flush");
+    assert_eq!(sst_files(), 0, "it would be there without a flush");
     engine.flush().unwrap();
-    assert!(tables() >= 300_000);
+    assert!(sst_files() >= 300_000);
 }
 
 #[test]

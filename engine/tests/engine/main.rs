@@ -9,6 +9,7 @@ mod keyed;
 mod replica;
 
 mod at_rest;
+mod compaction;
 mod compression;
 mod corruption;
 mod crash;
@@ -33,7 +34,6 @@ mod salvage;
 mod scrub;
 mod shared_files;
 mod space;
-mod table;
 mod tail_cache;
 mod thinned;
 mod transactions;

@@ -72,8 +72,8 @@ fn large_batches_are_written_once_and_read_back_with_and_without_direct_io() {
         assert!(headers.iter().map(|e| &e.payload[..]).eq(read.iter().map(|e| &e.payload[..61])));
         assert!((5_090_000..5_100_000).contains(&engine.payload_file_bytes()));
         engine.flush().unwrap();
-        let tables: u64 = engine.store_stats().unwrap().levels.iter().map(|l| l.bytes).sum();
-        assert!(tables < 20_000, "{tables} bytes of SST files");
+        let sst_files: u64 = engine.store_stats().unwrap().levels.iter().map(|l| l.bytes).sum();
+        assert!(sst_files < 20_000, "{sst_files} bytes of SST files");
         assert!(engine.space().unwrap().stored_bytes > 5_090_000);
     }
 }

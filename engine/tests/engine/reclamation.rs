@@ -60,16 +60,16 @@ fn files_with(dir: &Path, needles: &HashSet<[u8; 8]>) -> Vec<PathBuf> {
     files
 }
 
-fn step(engine: &Engine, pressed: bool, deadline: Duration, room: u64) -> bool {
+fn step(engine: &Engine, pressed: bool, deadline: Duration, free_bytes: u64) -> bool {
     for (id, index) in engine.forgettable(pressed).unwrap().into_iter().chain(engine.erasable()) {
         log(engine, id.0).purge(LogId { term: Term(1), index }).unwrap();
     }
-    let (room, last_stable) = (&|| room, &|_| Offset(i64::MAX));
+    let (room, last_stable) = (&|| free_bytes, &|_| Offset(i64::MAX));
     engine.reclaim(&ReclaimRules { pressed, erase_deadline: deadline, room, last_stable }).unwrap()
 }
 
-fn reclaim(engine: &Engine, pressed: bool, room: u64) {
-    assert!((0..1000).any(|_| !step(engine, pressed, NEVER, room)), "reclamation ends");
+fn reclaim(engine: &Engine, pressed: bool, free_bytes: u64) {
+    assert!((0..1000).any(|_| !step(engine, pressed, NEVER, free_bytes)), "reclamation ends");
 }
 
 fn erase(engine: &Engine) {
@@ -363,7 +363,7 @@ fn large_batches_are_freed_without_free_space_or_copying() {
 }
 
 #[test]
-fn inline_batches_are_copied_only_when_there_is_room() {
+fn inline_batches_are_copied_only_when_there_is_free_space() {
     let mut case = Case::new();
     case.engine.set_payload_files(false);
     case.half_delete(4_000);

@@ -34,7 +34,7 @@ fn assert_whole(dir: &Path, offsets: Range<u64>) {
     assert_eq!(Store::open(dir).unwrap().verify(|_, _| ()).unwrap().problems, []);
 }
 
-fn table_bytes(files: &Files) -> usize {
+fn sst_bytes(files: &Files) -> usize {
     files.iter().filter(|file| is_of(".sst", *file)).map(|(_, bytes)| bytes.len()).sum()
 }
 
@@ -44,7 +44,7 @@ fn killed() -> Files {
     let engine = open(dir.path(), options());
     write(&engine, 0..1000);
     let files = stable_files(&engine, dir.path());
-    assert!(table_bytes(&files) > 500 * BYTES);
+    assert!(sst_bytes(&files) > 500 * BYTES);
     files
 }
 
@@ -52,7 +52,7 @@ fn killed() -> Files {
 fn a_start_writes_no_row_that_is_flushed_already() {
     let dir = directory(&killed());
     assert_whole(dir.path(), 0..1000);
-    let bytes = table_bytes(&files(dir.path()));
+    let bytes = sst_bytes(&files(dir.path()));
     assert!((1000 * BYTES..1100 * BYTES).contains(&bytes), "{bytes}");
 }
 
@@ -67,11 +67,11 @@ fn a_store_starts_although_its_caller_has_locked_the_directory() {
 #[test]
 fn the_journal_keeps_the_rows_of_a_damaged_sst_file() {
     let mut files = killed();
-    let table = files.iter_mut().find(|(path, bytes)| is_of("family bucket", (path, bytes)));
-    table.unwrap().1[100_000] ^= 1;
+    let sst_file = files.iter_mut().find(|(path, bytes)| is_of("family bucket", (path, bytes)));
+    sst_file.unwrap().1[100_000] ^= 1;
     let dir = directory(&files);
     open(dir.path(), options()).close().unwrap();
-    assert!(table_bytes(&self::files(dir.path())) > 1500 * BYTES, "they are stored again");
+    assert!(sst_bytes(&self::files(dir.path())) > 1500 * BYTES, "they are stored again");
 }
 
 /// A copy of a stopped store over one that was made several checkpoints earlier. Offsets below 50 were deleted in between.
@@ -150,7 +150,7 @@ fn a_start_may_end_before_its_first_flush_is_in_the_manifest() {
     let mut files = stable_files(&open(dir.path(), options()), dir.path());
     files
         .retain(|path, bytes| !is_of(".log", (path, bytes)) && !path.ends_with("jangbu-watermark"));
-    assert!(table_bytes(&files) > 0);
+    assert!(sst_bytes(&files) > 0);
     cut_last_flush(&mut files);
     open(directory(&files).path(), options()).close().unwrap();
 }

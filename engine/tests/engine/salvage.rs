@@ -25,7 +25,7 @@ use crate::fixture::{
 use crate::keyed::{Read, records_of};
 
 const TRUNCATED: u32 = 1;
-const TABLE: u32 = 3;
+const COMPACTED: u32 = 3;
 
 fn options() -> Options {
     Options { bucket_bytes_max: 512 << 10, ..small() }
@@ -43,7 +43,7 @@ fn entry(log: &PartitionLog, index: u64) -> Option<Entry> {
 struct History {
     files: Files,
     versions: BTreeMap<u32, Vec<Vec<Entry>>>,
-    table: Vec<Read>,
+    compacted: Vec<Read>,
 }
 
 fn history(rng: &mut impl Rng) -> History {
@@ -51,7 +51,7 @@ fn history(rng: &mut impl Rng) -> History {
     let engine = open(dir.path(), options());
     let mut versions: BTreeMap<_, _> = (1..=3).map(|id| (id, vec![Vec::<Entry>::new()])).collect();
     engine.set_node_value("node.id", b"7").unwrap();
-    log(&engine, TABLE).set_keyed(true).unwrap();
+    log(&engine, COMPACTED).set_keyed(true).unwrap();
     for term in 1..=6_u8 {
         for (&id, versions) in &mut versions {
             let (log, mut entries) = (log(&engine, id), versions.last().unwrap().clone());
@@ -73,9 +73,9 @@ fn history(rng: &mut impl Rng) -> History {
             engine.flush().unwrap();
         }
     }
-    let table = served(&engine, TABLE);
+    let compacted = served(&engine, COMPACTED);
     engine.close().unwrap();
-    History { files: files(dir.path()), versions, table }
+    History { files: files(dir.path()), versions, compacted }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -130,11 +130,14 @@ fn check(dir: &Path, history: &History, case: &str) -> Option<Forgotten> {
     let engine = start(dir, true).expect(case);
     assert_eq!(engine.node_value("node.id").unwrap().as_deref(), Some(&b"7"[..]), "{case}");
     history.versions.iter().for_each(|(id, versions)| check_log(&engine, *id, versions, case));
-    let (table, forgotten) = (log(&engine, TABLE), engine.forgotten().unwrap());
-    let is_readable = (0..table.state().end_offset.0)
-        .all(|at| table.read(Offset(at), table.state().end_offset, 1).is_ok());
-    if forgotten.is_none() && is_readable && table.faults().is_empty() {
-        assert!(served(&engine, TABLE) == history.table, "{case}: compacted records vanished");
+    let (compacted, forgotten) = (log(&engine, COMPACTED), engine.forgotten().unwrap());
+    let is_readable = (0..compacted.state().end_offset.0)
+        .all(|at| compacted.read(Offset(at), compacted.state().end_offset, 1).is_ok());
+    if forgotten.is_none() && is_readable && compacted.faults().is_empty() {
+        assert!(
+            served(&engine, COMPACTED) == history.compacted,
+            "{case}: compacted records vanished"
+        );
     }
     (1..=3).for_each(|id| write(&engine, id, 7, 10));
     engine.release_quarantine().unwrap();
@@ -176,17 +179,17 @@ fn logs_stay_raft_logs_whatever_rows_are_lost() {
 fn compacted_in_steps(counts: &[usize]) -> (Files, Vec<Read>) {
     let dir = tempfile::tempdir().unwrap();
     let engine = open(dir.path(), options());
-    let table = log(&engine, TABLE);
-    table.set_keyed(true).unwrap();
+    let compacted = log(&engine, COMPACTED);
+    compacted.set_keyed(true).unwrap();
     for &count in counts {
-        (0..count).for_each(|_| write(&engine, TABLE, 1, 100));
-        compact(&table);
+        (0..count).for_each(|_| write(&engine, COMPACTED, 1, 100));
+        compact(&compacted);
         engine.flush().unwrap();
     }
-    table.purge(table.settled().unwrap().upto).unwrap();
-    write(&engine, TABLE, 1, 100);
+    compacted.purge(compacted.settled().unwrap().upto).unwrap();
+    write(&engine, COMPACTED, 1, 100);
     engine.flush().unwrap();
-    let records = served(&engine, TABLE);
+    let records = served(&engine, COMPACTED);
     engine.close().unwrap();
     (files(dir.path()), records)
 }
@@ -204,26 +207,27 @@ fn a_lost_compaction_that_did_not_change_the_size_is_a_fault() {
 /// Removes the MANIFEST and SST files of `meta` and `compacted`. Each record must then be served or reported.
 fn lose_each_set_of_files(counts: &[usize]) {
     let (intact, records) = compacted_in_steps(counts);
-    let is_table = |file: &_| ["family meta", "family compacted"].iter().any(|it| is_of(it, *file));
-    let tables: Vec<_> = intact.iter().filter(is_table).map(|(path, _)| path).collect();
-    assert!(tables.len() > counts.len(), "{tables:?}");
-    for chosen in 0..1 << tables.len() {
+    let is_sst = |file: &_| ["family meta", "family compacted"].iter().any(|it| is_of(it, *file));
+    let sst_files: Vec<_> = intact.iter().filter(is_sst).map(|(path, _)| path).collect();
+    assert!(sst_files.len() > counts.len(), "{sst_files:?}");
+    for chosen in 0..1 << sst_files.len() {
         let is_lost =
-            |path| (0..).zip(&tables).any(|(at, it)| chosen >> at & 1 == 1 && *it == path);
+            |path| (0..).zip(&sst_files).any(|(at, it)| chosen >> at & 1 == 1 && *it == path);
         let mut files = intact.clone();
         files.retain(|path, bytes| !is_of("MANIFEST", (path, bytes)));
-        tables.iter().filter(|path| is_lost(**path)).for_each(|path| drop(files.remove(*path)));
+        sst_files.iter().filter(|path| is_lost(**path)).for_each(|path| drop(files.remove(*path)));
         let dir = directory(&files);
         let engine = start(dir.path(), true).unwrap();
-        let (table, losses) = (log(&engine, TABLE), engine.salvage_report().unwrap().losses);
-        let case = format!("{chosen:b} of {tables:?}: {:?}, {losses:?}", table.faults());
-        assert_eq!(table.state().log_start_offset, Offset(0), "{case}");
-        assert!(chosen > 0 || table.faults().is_empty(), "{case}");
+        let (compacted, losses) =
+            (log(&engine, COMPACTED), engine.salvage_report().unwrap().losses);
+        let case = format!("{chosen:b} of {sst_files:?}: {:?}, {losses:?}", compacted.faults());
+        assert_eq!(compacted.state().log_start_offset, Offset(0), "{case}");
+        assert!(chosen > 0 || compacted.faults().is_empty(), "{case}");
         for record in &records {
             let at = Offset(record.offset);
             let is_reported =
                 losses.iter().any(|it| (it.start..it.end.unwrap_or(it.start)).contains(&at));
-            let read = table.read(at, table.state().end_offset, 1);
+            let read = compacted.read(at, compacted.state().end_offset, 1);
             assert!(
                 read.map_or(is_reported, |read| records_of(&read).contains(record)),
                 "{at}, {case}"
@@ -320,15 +324,15 @@ fn a_frame_reveals_the_lost_end_of_the_wal_if_the_watermark_is_older() {
 fn a_compaction_that_the_wal_has_lost_is_restored_from_the_purged_entries() {
     let dir = tempfile::tempdir().unwrap();
     let engine = open(dir.path(), options());
-    let table = log(&engine, TABLE);
-    table.set_keyed(true).unwrap();
+    let compacted = log(&engine, COMPACTED);
+    compacted.set_keyed(true).unwrap();
     for sizes in [&[100; 5][..], &[40_000, 100]] {
-        sizes.iter().for_each(|bytes| write(&engine, TABLE, 1, *bytes));
-        compact(&table);
+        sizes.iter().for_each(|bytes| write(&engine, COMPACTED, 1, *bytes));
+        compact(&compacted);
     }
-    table.purge(table.settled().unwrap().upto).unwrap();
+    compacted.purge(compacted.settled().unwrap().upto).unwrap();
     write(&engine, 1, 1, 100);
-    let (records, mut files) = (served(&engine, TABLE), files(dir.path()));
+    let (records, mut files) = (served(&engine, COMPACTED), files(dir.path()));
     // The last copy of a record is the compacted one.
     let wal = wal_from(&mut files, b"<log-3-0004>").next().unwrap();
     let at = wal.windows(12).rposition(|bytes| bytes == b"<log-3-0004>").unwrap();
@@ -336,12 +340,12 @@ fn a_compaction_that_the_wal_has_lost_is_restored_from_the_purged_entries() {
     let dir = directory(&files);
     repair(dir.path()).unwrap();
     let engine = open(dir.path(), Options { accept_loss: true, ..options() });
-    let table = log(&engine, TABLE);
-    assert!(table.faults().is_empty(), "{:?}", table.faults());
-    table.set_keyed(true).unwrap();
-    while !table.build_key_index(table.state().end_offset, 1 << 20).unwrap() {}
-    compact(&table);
-    assert!(served(&engine, TABLE) == records);
+    let compacted = log(&engine, COMPACTED);
+    assert!(compacted.faults().is_empty(), "{:?}", compacted.faults());
+    compacted.set_keyed(true).unwrap();
+    while !compacted.build_key_index(compacted.state().end_offset, 1 << 20).unwrap() {}
+    compact(&compacted);
+    assert!(served(&engine, COMPACTED) == records);
     engine.close().unwrap();
     assert_eq!(Store::open(dir.path()).unwrap().verify(|_, _| ()).unwrap().problems, []);
 }

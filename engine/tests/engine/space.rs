@@ -70,11 +70,11 @@ fn buckets_below_the_log_start_go_and_the_rest_stays() {
 }
 
 #[test]
-fn the_tables_of_dropped_buckets_are_cut_down_and_no_others() {
+fn the_sst_files_of_dropped_buckets_are_cut_down_and_no_others() {
     let dir = tempfile::tempdir().unwrap();
     drop(filled(dir.path()));
     let engine = open(dir.path(), small());
-    let tables: Vec<_> = std::fs::read_dir(dir.path().join("store"))
+    let sst_files: Vec<_> = std::fs::read_dir(dir.path().join("store"))
         .unwrap()
         .filter_map(|entry| std::fs::File::open(entry.unwrap().path()).ok())
         .filter(|file| file.metadata().unwrap().len() > 0)
@@ -85,7 +85,7 @@ fn the_tables_of_dropped_buckets_are_cut_down_and_no_others() {
     assert!(dropped >= 3, "{dropped}");
     let is_cut = |_| {
         std::thread::sleep(Duration::from_millis(10));
-        tables.iter().filter(|file| file.metadata().unwrap().len() == 0).count() >= 2
+        sst_files.iter().filter(|file| file.metadata().unwrap().len() == 0).count() >= 2
     };
     assert!((0..6_000).any(is_cut));
     assert_eq!(all(&stays), [0]);

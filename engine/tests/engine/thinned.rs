@@ -1,4 +1,4 @@
-//! Appends of batches with fewer records than offsets. `table.rs` covers their compaction.
+//! Appends of batches with fewer records than offsets. `compaction.rs` covers their compaction.
 
 use jangbu_engine::batch::{self, Marker};
 use jangbu_engine::inspect::Store;

@@ -400,15 +400,15 @@ fn a_bucket_that_is_dropped_during_its_flush_leaves_no_file() {
     append(&expired, (0..1_000).map(|index| batch_entry(index, 1, 1, 4_000)).collect());
     expired.purge(expired.state().last.unwrap()).unwrap();
     assert_eq!(drop_dead(&engine), 1);
-    let has_no_table = |_| {
+    let has_no_sst = |_| {
         std::thread::sleep(std::time::Duration::from_millis(10));
         let files = std::fs::read_dir(dir.path().join("store")).unwrap();
-        let tables =
+        let sst_files =
             files.filter(|file| file.as_ref().unwrap().path().extension() == Some("sst".as_ref()));
         // The start has flushed one of `default`.
-        tables.count() == 1
+        sst_files.count() == 1
     };
-    assert!((0..2_000).any(has_no_table));
+    assert!((0..2_000).any(has_no_sst));
     drop((engine, expired));
     scenario.teardown();
 }

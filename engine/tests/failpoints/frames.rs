@@ -127,7 +127,7 @@ fn a_frame_waits_for_the_wal_only_after_a_group_that_is_not_synced() {
 }
 
 #[test]
-fn a_relaxed_log_is_answered_between_the_write_and_the_sync_of_its_frame() {
+fn a_relaxed_append_completes_between_the_write_and_the_sync_of_its_frame() {
     let scenario = FailScenario::setup();
     let dir = tempfile::tempdir().unwrap();
     let engine = open(dir.path(), options());

@@ -8,7 +8,7 @@ use jangbu_engine::{Offset, Options, PartitionId, ReclaimRules};
 use crate::fixture::{append, batch_entry, log, open, payload_files, small};
 
 #[test]
-fn a_payload_file_is_relocated_once_there_is_room_for_all_its_live_batches() {
+fn a_payload_file_is_relocated_once_there_is_space_for_all_its_live_batches() {
     let _scenario = FailScenario::setup();
     fail::cfg("engine-holes-free-nothing", "return").unwrap();
     let dir = tempfile::tempdir().unwrap();
@@ -18,8 +18,8 @@ fn a_payload_file_is_relocated_once_there_is_room_for_all_its_live_batches() {
     }
     engine.delete(PartitionId(1)).unwrap();
     // A hole does not change the length of a file.
-    let bytes_after = |room: u64| {
-        let (room, last_stable) = (&|| room, &|_| Offset(i64::MAX));
+    let bytes_after = |free_bytes: u64| {
+        let (room, last_stable) = (&|| free_bytes, &|_| Offset(i64::MAX));
         let rules =
             ReclaimRules { pressed: true, erase_deadline: Duration::MAX, room, last_stable };
         while engine.reclaim(&rules).unwrap() {}

@@ -10,6 +10,7 @@ mod keyed;
 mod replica;
 
 mod clock;
+mod compaction_failures;
 mod embedded;
 mod failures;
 mod faults;
@@ -19,5 +20,4 @@ mod power_failure;
 mod relaxed;
 mod salvage;
 mod starts;
-mod table_failures;
 mod transactions;

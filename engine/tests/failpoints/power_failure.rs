@@ -146,7 +146,7 @@ fn run(seed: u8, omission: Option<Omission>) -> Result<(), String> {
     let dir = tempfile::tempdir().unwrap();
     let engine = open(dir.path(), options());
     let (durable, mut ends) = (watch(dir.path(), omission), [0; 2]);
-    // A relaxed append is answered before its sync, which one of a later segment then has to include.
+    // A relaxed append is completed before its sync, which one of a later segment then has to include.
     for is_relaxed in [false, true, false] {
         logs(&engine).iter().for_each(|log| log.set_relaxed(is_relaxed));
         write(&engine, &mut ends, if is_relaxed { 150 } else { 30 }, 8000, &mut rng);

@@ -1,4 +1,4 @@
-//! A relaxed log answers once a batch is written and syncs it soon; nothing else is answered before its sync,
+//! A relaxed log completes an append once it is written and syncs it soon; nothing else is completed before its sync,
 //! and completions keep their order whatever the mode.
 //!
 //! Needs the feature `failpoints`: syncs are held back to see who waits for them. Fault points are global
@@ -49,7 +49,7 @@ impl Told {
     }
 
     fn next(&self) -> u64 {
-        self.receiver.recv_timeout(Duration::from_secs(30)).expect("an answer")
+        self.receiver.recv_timeout(Duration::from_secs(30)).expect("a completion")
     }
 }
 
@@ -65,14 +65,14 @@ fn without_syncs(body: impl FnOnce()) {
 }
 
 #[test]
-fn a_relaxed_batch_is_answered_before_its_sync_and_synced_by_itself() {
+fn a_relaxed_batch_completes_before_its_sync_and_is_synced_by_itself() {
     let scenario = FailScenario::setup();
     let dir = tempfile::tempdir().unwrap();
     let engine = open(dir.path(), small());
     let (relaxed, told) = (log(&engine, 1), Told::new());
     append(&relaxed, vec![batch(0)]);
     relaxed.set_relaxed(true);
-    // Behind its answer nothing of the first batch is under way any more.
+    // Behind its completion nothing of the first batch is under way any more.
     engine.set_node_value("behind", b"").unwrap();
     without_syncs(|| {
         for index in 1..50 {
@@ -163,7 +163,7 @@ fn completions_keep_their_order_while_the_mode_changes() {
 }
 
 #[test]
-fn closing_syncs_what_was_answered() {
+fn closing_syncs_what_was_completed() {
     let scenario = FailScenario::setup();
     let dir = tempfile::tempdir().unwrap();
     let engine: Engine = open(dir.path(), small());

@@ -161,12 +161,12 @@ pub(crate) fn append_lazily(log: &PartitionLog, entries: Vec<NewEntry>) {
     log.append(entries, Box::new(|_| ())).unwrap();
 }
 
-/// Calls [`Engine::reclaim`] until nothing is left that it can do with `room` bytes of free space. No erasure is due.
-pub(crate) fn try_reclaim(engine: &Engine, pressed: bool, room: u64) -> Result<()> {
+/// Calls [`Engine::reclaim`] until nothing is left that it can do with `free_bytes` of free space. No erasure is due.
+pub(crate) fn try_reclaim(engine: &Engine, pressed: bool, free_bytes: u64) -> Result<()> {
     let rules = ReclaimRules {
         pressed,
         erase_deadline: Duration::MAX,
-        room: &|| room,
+        room: &|| free_bytes,
         last_stable: &|_| Offset(0),
     };
     for _ in 0..1000 {

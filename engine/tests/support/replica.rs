@@ -284,14 +284,14 @@ impl Replica {
     /// Replaces this replica with a new one that receives the compacted batches, a snapshot, and the entries after it.
     pub(crate) fn transfer(&mut self) {
         let from = self.log();
-        let Some(settled) = from.settled() else { return };
+        let Some(compacted) = from.settled() else { return };
         let mut new = Self::with(self.options.clone());
-        let (to, end) = (new.log(), settled.next_offset);
+        let (to, end) = (new.log(), compacted.next_offset);
         let batches = from.settled_batches(Offset(0), end, usize::MAX).unwrap();
         let batches = batches.into_iter().map(|batch| batch.payload).collect();
         durable(|done| to.stage(true, batches, Some(end), done)).unwrap();
-        durable(|done| to.reset(settled.upto, end, done)).unwrap();
-        let start = Index(settled.upto.index.0 + 1);
+        durable(|done| to.reset(compacted.upto, end, done)).unwrap();
+        let start = Index(compacted.upto.index.0 + 1);
         let rest = from.entries(start, Index(u64::MAX), usize::MAX, PayloadPart::Full).unwrap();
         append(&to, rest.into_iter().map(|at| entry(at.index.0, 1, at.payload)).collect());
         new.apply_from(start);

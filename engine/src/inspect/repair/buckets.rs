@@ -44,7 +44,7 @@ pub(super) fn write_rows(db: &Db, buckets: &[BucketId], damage: &Damage) -> Resu
     let (meta, mut batch) = (db.meta(), WriteBatch::default());
     for id in buckets.iter().filter(|id| db.payloads.size(**id).is_some()) {
         // It may hold batches that no entry points to any more.
-        if !used.contains(id) || damage.lacks_table(*id) {
+        if !used.contains(id) || damage.lacks_sst(*id) {
             lost::keep(db.payloads.data_dir(), &db.payloads.path(*id))?;
         }
     }

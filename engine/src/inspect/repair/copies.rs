@@ -27,13 +27,13 @@ pub(super) fn restore(db: &Db, buckets: &[BucketId], damage: &mut Damage) -> Res
     let knows_logs = !damage.lacks_meta && damage.appended_since.is_none();
     let mut restorer =
         Restorer { db, knows_logs, outlines: damage.has_exact_meta().then(HashMap::new) };
-    for (name, bucket) in &damage.tables {
+    for (name, bucket) in &damage.sst_files {
         // An inline entry may be in any bucket.
         if let Some(target) = bucket.or(buckets.first().copied()) {
-            restorer.table(name, target, bucket.is_some())?;
+            restorer.sst_file(name, target, bucket.is_some())?;
         }
     }
-    let is_affected = |id: &BucketId| damage.is_unknown || damage.lacks_table(*id);
+    let is_affected = |id: &BucketId| damage.is_unknown || damage.lacks_sst(*id);
     let affected: BTreeSet<_> = buckets.iter().copied().filter(is_affected).collect();
     if affected.iter().all(|id| db.payloads.size(*id).is_none()) {
         return Ok(());
@@ -65,7 +65,7 @@ struct Restorer<'db> {
 }
 
 impl Restorer<'_> {
-    fn table(&mut self, name: &str, bucket: BucketId, takes_pointers: bool) -> Result<()> {
+    fn sst_file(&mut self, name: &str, bucket: BucketId, takes_pointers: bool) -> Result<()> {
         let dir = self.db.payloads.data_dir();
         let (path, mut restored) = (lost::directory(dir).join(name), Ok(()));
         let read = carve::search_file(&path, |key, value| {

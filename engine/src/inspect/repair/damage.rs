@@ -24,7 +24,7 @@ pub(super) struct Damage {
     /// Whether an SST file was set aside that the store could not run with.
     pub(super) lacks_file: bool,
     /// Quarantined SST files that may hold entries, by name, with their bucket if it is known.
-    pub(super) tables: BTreeMap<String, Option<BucketId>>,
+    pub(super) sst_files: BTreeMap<String, Option<BucketId>>,
     /// The buckets whose payload file lacks batches.
     pub(super) payloads: BTreeSet<BucketId>,
     /// The lowest index that each log wrote after a gap in the WAL. The gap may hide a truncation.
@@ -48,7 +48,7 @@ impl Damage {
         for line in std::fs::read_to_string(path).unwrap_or_default().lines() {
             match line.split(' ').collect::<Vec<_>>()[..] {
                 ["table", name, family] => {
-                    damage.tables.insert(name.to_owned(), BucketId::from_family(family));
+                    damage.sst_files.insert(name.to_owned(), BucketId::from_family(family));
                 }
                 ["seam", id, index] => {
                     damage.seams.extend(id.parse().ok().map(PartitionId).zip(index.parse().ok()));
@@ -62,13 +62,13 @@ impl Damage {
 
     /// Marks the store as under repair, which prevents a start; durable on return.
     pub(super) fn save(&self, dir: &Path) -> Result<()> {
-        let tables = self.tables.iter().map(|(name, bucket)| {
+        let sst_files = self.sst_files.iter().map(|(name, bucket)| {
             format!("table {name} {}\n", bucket.map(BucketId::family).unwrap_or_default())
         });
         let seams = self.seams.iter().map(|(id, index)| format!("seam {id} {index}\n"));
         let gap = self.appended_since.iter().map(|_| "gap\n".to_owned());
         let (path, text) =
-            (dir.join(REPAIRING), tables.chain(seams).chain(gap).collect::<String>());
+            (dir.join(REPAIRING), sst_files.chain(seams).chain(gap).collect::<String>());
         format::replace(&path, text.as_bytes()).map_err(unusable(dir, &path))
     }
 
@@ -83,7 +83,7 @@ impl Damage {
     }
 
     /// Whether a bucket has lost an SST file.
-    pub(super) fn lacks_table(&self, bucket: BucketId) -> bool {
-        self.tables.values().any(|of| *of == Some(bucket))
+    pub(super) fn lacks_sst(&self, bucket: BucketId) -> bool {
+        self.sst_files.values().any(|of| *of == Some(bucket))
     }
 }

@@ -20,7 +20,7 @@ use crate::encoding::entry::{EntryKind, Epoch, LogId};
 use crate::encoding::faults::{EndRow, Faults};
 use crate::encoding::keys::{self, Area, Tag};
 use crate::encoding::record::{Head, RECORD_HEADER_BYTES};
-use crate::encoding::rows::{self, PurgedRow, SPARSE_BYTES, Segment, SparseRow, TableRow};
+use crate::encoding::rows::{self, CompactionRow, PurgedRow, SPARSE_BYTES, Segment, SparseRow};
 use crate::error::Result;
 use crate::ids::{Index, Offset, PartitionId, Term};
 use crate::log::recovery;
@@ -38,15 +38,19 @@ const DERIVED: [Tag; 5] = [Tag::Committed, Tag::Directory, Tag::End, Tag::Sparse
 /// `scan` covers all buckets.
 pub(super) fn rebuild(db: &Db, scan: &Scan, which: &Forgotten, damage: &Damage) -> Result<()> {
     let dir = db.payloads.data_dir();
-    let mut tables = db.raw().live_files().map_err(failed("listing SST files"))?;
-    tables.retain(|table| scan.damaged.iter().any(|id| id.family() == table.column_family_name));
-    tables.iter().try_for_each(|table| lost::keep(dir, &format::table(dir, table)))?;
-    let is_whole = !damage.is_unknown && damage.tables.is_empty() && scan.damaged.is_empty();
+    let mut sst_files = db.raw().live_files().map_err(failed("listing SST files"))?;
+    sst_files.retain(|sst_file| {
+        scan.damaged.iter().any(|id| id.family() == sst_file.column_family_name)
+    });
+    sst_files.iter().try_for_each(|sst_file| lost::keep(dir, &format::sst_path(dir, sst_file)))?;
+    let is_whole = !damage.is_unknown && damage.sst_files.is_empty() && scan.damaged.is_empty();
     // If no entry was ever lost, only reclamation can have made a gap, and everything before it is purged too.
     let gaps_are_purged = damage.lacks_meta && is_whole && !dir.join(format::GAPS).exists();
     let (mut areas, lost_rows) = (compacted::areas(db)?, lost_rows::read(dir)?);
     let mut ids: BTreeSet<_> = areas.keys().chain(scan.logs.keys()).copied().collect();
-    for tag in [Tag::Partition, Tag::Vote, Tag::Checkpoint, Tag::Purged, Tag::Table, Tag::Epoch] {
+    for tag in
+        [Tag::Partition, Tag::Vote, Tag::Checkpoint, Tag::Purged, Tag::Compaction, Tag::Epoch]
+    {
         for row in db.tagged(tag) {
             ids.extend(keys::partition(&row?.0));
         }
@@ -56,7 +60,7 @@ pub(super) fn rebuild(db: &Db, scan: &Scan, which: &Forgotten, damage: &Damage) 
         let mut log = Log::read(db, id)?;
         log.note.after_gap =
             damage.seams.get(&id).copied().map(Index).into_iter().chain(log.note.after_gap).min();
-        let recorded = log.table.settled;
+        let recorded = log.compaction.compacted_end;
         log.adopt_compacted(&areas.remove(&id).unwrap_or_default());
         let purged = log.purged;
         let runs = log.retained(scan.runs(id).to_vec(), gaps_are_purged)?;
@@ -108,7 +112,7 @@ struct Log<'db> {
     id: PartitionId,
     start: Offset,
     purged: Option<PurgedRow>,
-    table: TableRow,
+    compaction: CompactionRow,
     stored_epochs: Vec<Epoch>,
     epochs: Vec<Epoch>,
     faults: Faults,
@@ -125,7 +129,7 @@ impl<'db> Log<'db> {
             id,
             start: rows::decode_offset(&row(Tag::LogStart)?).unwrap_or_default(),
             purged: rows::decode_purged(&row(Tag::Purged)?),
-            table: rows::decode_table(&row(Tag::Table)?).unwrap_or_default(),
+            compaction: rows::decode_compaction(&row(Tag::Compaction)?).unwrap_or_default(),
             stored_epochs: recovery::epochs(db, id).unwrap_or_default(),
             epochs: Vec::new(),
             faults: Faults { entries: Vec::new(), ..holes::faults(db, id)? },
@@ -145,14 +149,20 @@ impl<'db> Log<'db> {
     }
 
     /// Takes the log's own area, and drops what was being staged from another replica.
-    fn adopt_compacted(&mut self, areas: &BTreeMap<u32, TableRow>) {
-        let old = self.table;
+    fn adopt_compacted(&mut self, areas: &BTreeMap<u32, CompactionRow>) {
+        let old = self.compaction;
         let is_known = old.staging || areas.contains_key(&old.area);
         let area = areas.keys().next().copied().filter(|_| !is_known).unwrap_or(old.area);
-        self.table = TableRow { area, ..areas.get(&area).copied().unwrap_or_default() };
-        if old.settled >= self.table.settled {
-            let TableRow { settled, settled_upto, pass_from, pass_until, .. } = old;
-            self.table = TableRow { settled, settled_upto, pass_from, pass_until, ..self.table };
+        self.compaction = CompactionRow { area, ..areas.get(&area).copied().unwrap_or_default() };
+        if old.compacted_end >= self.compaction.compacted_end {
+            let CompactionRow { compacted_end, compacted_upto, pass_from, pass_until, .. } = old;
+            self.compaction = CompactionRow {
+                compacted_end,
+                compacted_upto,
+                pass_from,
+                pass_until,
+                ..self.compaction
+            };
         }
         for number in areas.keys().copied().filter(|number| *number != area) {
             let (start, end) = Area { id: self.id, number }.bounds();
@@ -165,7 +175,7 @@ impl<'db> Log<'db> {
         let (mut next, term) = self
             .purged
             .map_or((0, Term(0)), |row| (row.purged.index.0.saturating_add(1), row.purged.term));
-        let floor = self.start.max(self.table.settled);
+        let floor = self.start.max(self.compaction.compacted_end);
         let position = self.purged.map_or(0, |row| row.position);
         let (mut kept, mut end) = (Vec::new(), self.purged);
         for run in runs::choose(copies, (next, term)) {
@@ -192,7 +202,7 @@ impl<'db> Log<'db> {
             }
         }
         if end.map_or(Offset(0), |end| end.next_offset) < floor {
-            let upto = self.table.settled_upto;
+            let upto = self.compaction.compacted_upto;
             let term = end.map_or(upto.term, |end| end.purged.term.max(upto.term));
             let purged = LogId { term, index: upto.index.max(Index(next)) };
             self.purged = Some(PurgedRow { purged, next_offset: floor, position });
@@ -204,9 +214,10 @@ impl<'db> Log<'db> {
     /// Makes the compacted part a fault if it reaches beyond `recorded`, where its `t` row ended: nothing then tells which batches
     /// it had. A log that was never compacted and has lost its start looks the same, until its owner sets that again.
     fn doubt_compacted(&mut self, recorded: Offset) {
-        let end = self.purged.map_or(Offset(0), |row| row.next_offset).max(self.table.settled);
+        let end =
+            self.purged.map_or(Offset(0), |row| row.next_offset).max(self.compaction.compacted_end);
         if end > recorded.max(self.start) {
-            self.table.settled = end;
+            self.compaction.compacted_end = end;
             self.faults.add_compacted(self.start..end);
         }
     }
@@ -240,10 +251,12 @@ impl<'db> Log<'db> {
     /// Derives the `d`, `e` and `i` rows. A gap counts towards the segment and the term that follow it.
     fn index(&mut self, runs: &[Run]) -> Result<()> {
         let (db, id) = (self.db, self.id);
-        let (mut position, mut bytes, mut max_timestamp_before) = (0, 0, self.table.max_timestamp);
+        let (mut position, mut bytes, mut max_timestamp_before) =
+            (0, 0, self.compaction.max_timestamp);
         if let Some(purged) = self.purged {
-            if self.table.settled > self.start {
-                self.table.settled = self.table.settled.max(purged.next_offset);
+            if self.compaction.compacted_end > self.start {
+                self.compaction.compacted_end =
+                    self.compaction.compacted_end.max(purged.next_offset);
             }
             position = purged.position;
             self.end =
@@ -287,8 +300,8 @@ impl<'db> Log<'db> {
     /// Notes where the compacted part ends, if that is `at`.
     fn reach(&mut self, at: PurgedRow, max_timestamp_before: i64) {
         let PurgedRow { purged: last, next_offset: offset, position } = at;
-        if offset > Offset(0) && offset == self.table.settled {
-            (self.table.settled_upto, self.table.position) = (last, position);
+        if offset > Offset(0) && offset == self.compaction.compacted_end {
+            (self.compaction.compacted_upto, self.compaction.position) = (last, position);
             let index = Index(last.index.0.saturating_add(1));
             let row = SparseRow { offset, index, max_timestamp_before, position };
             self.put(keys::sparse(self.id, offset), rows::sparse(&row));
@@ -310,10 +323,10 @@ impl<'db> Log<'db> {
         if let Some(purged) = self.purged {
             self.put(keys::one(Tag::Purged, id), rows::purged(&purged));
         }
-        if self.table == TableRow::default() {
-            self.rows.delete_cf(&meta, keys::one(Tag::Table, id));
+        if self.compaction == CompactionRow::default() {
+            self.rows.delete_cf(&meta, keys::one(Tag::Compaction, id));
         } else {
-            self.put(keys::one(Tag::Table, id), rows::table(&self.table));
+            self.put(keys::one(Tag::Compaction, id), rows::compaction(&self.compaction));
         }
         // Batches that have lost their append time then count as appended at the next start.
         self.rows.delete_cf(&meta, keys::one(Tag::AppendTime, id));

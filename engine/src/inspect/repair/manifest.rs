@@ -32,8 +32,8 @@ pub(super) fn is_interrupted(dir: &Path) -> bool {
 pub(super) fn rebuild(dir: &Path, damage: &mut Damage) -> Result<()> {
     let store = format::store(dir);
     (damage.is_unknown, damage.lacks_manifest) = (true, true);
-    let tables = format::files(dir, "sst")?;
-    for path in &tables {
+    let sst_files = format::files(dir, "sst")?;
+    for path in &sst_files {
         // RocksDB would set a file aside for any error.
         if let Some(error) = File::open(path).err().filter(|error| !is_file_damage(error)) {
             return Err(unusable(dir, path)(error));
@@ -43,8 +43,8 @@ pub(super) fn rebuild(dir: &Path, damage: &mut Damage) -> Result<()> {
     preflight::keep_wal_and(dir, &[])?;
     prepare(dir).map_err(unusable(dir, &store))?;
     Db::repair(dir)?;
-    for name in tables.iter().filter(|path| !path.exists()).filter_map(|path| path.file_name()) {
-        damage.tables.insert(name.to_string_lossy().into(), None);
+    for name in sst_files.iter().filter(|path| !path.exists()).filter_map(|path| path.file_name()) {
+        damage.sst_files.insert(name.to_string_lossy().into(), None);
     }
     damage.save(dir)?;
     restore_wal(dir, &Payloads::open(dir, false)?).map_err(unusable(dir, &store))?;

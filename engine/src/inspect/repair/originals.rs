@@ -19,11 +19,11 @@ use crate::encoding::batch::Header;
 use crate::encoding::entry::EntryKind;
 use crate::encoding::keys::{self, Area, Tag};
 use crate::encoding::record::{self, Body, Head};
-use crate::encoding::rows::{self, TableRow};
+use crate::encoding::rows::{self, CompactionRow};
 use crate::error::Result;
 use crate::ids::{Offset, PartitionId};
+use crate::log::compaction::compacted_part;
 use crate::log::recovery;
-use crate::log::table::settled;
 use crate::store::db::Db;
 
 /// The size of one write batch.
@@ -32,26 +32,34 @@ const BYTES_MAX: usize = 4 << 20;
 pub(super) fn restore(db: &Db, scan: &Scan) -> Result<()> {
     let mut refilled = Vec::new();
     for (id, ..) in recovery::partitions(db)? {
-        let row = db.row(&keys::one(Tag::Table, id))?;
-        let Some(table) = row.and_then(|row| rows::decode_table(&row)) else { continue };
+        let row = db.row(&keys::one(Tag::Compaction, id))?;
+        let Some(compaction) = row.and_then(|row| rows::decode_compaction(&row)) else { continue };
         let mut faults = holes::faults(db, id)?;
-        let Some(lost) = faults.compacted.last().filter(|it| it.end == table.settled).cloned()
+        let Some(lost) =
+            faults.compacted.last().filter(|it| it.end == compaction.compacted_end).cloned()
         else {
             continue;
         };
-        refill(db, scan, (id, &table), &lost, |offsets| _ = faults.remove_compacted(&offsets))?;
-        refilled.push((id, table, faults));
+        refill(db, scan, (id, &compaction), &lost, |offsets| {
+            _ = faults.remove_compacted(&offsets);
+        })?;
+        refilled.push((id, compaction, faults));
     }
     if refilled.is_empty() {
         return Ok(());
     }
     let (areas, mut batch) = (compacted::areas(db)?, WriteBatch::default());
-    for (id, table, faults) in refilled {
-        let found = areas.get(&id).and_then(|of| of.get(&table.area)).copied().unwrap_or_default();
-        let max_timestamp = table.max_timestamp.max(found.max_timestamp);
-        let table =
-            TableRow { bytes: found.bytes, offset_sum: found.offset_sum, max_timestamp, ..table };
-        batch.put_cf(&db.meta(), keys::one(Tag::Table, id), rows::table(&table));
+    for (id, compaction, faults) in refilled {
+        let found =
+            areas.get(&id).and_then(|of| of.get(&compaction.area)).copied().unwrap_or_default();
+        let max_timestamp = compaction.max_timestamp.max(found.max_timestamp);
+        let compaction = CompactionRow {
+            bytes: found.bytes,
+            offset_sum: found.offset_sum,
+            max_timestamp,
+            ..compaction
+        };
+        batch.put_cf(&db.meta(), keys::one(Tag::Compaction, id), rows::compaction(&compaction));
         batch.put_cf(&db.meta(), keys::one(Tag::Faults, id), faults.encode());
     }
     db.write(batch)
@@ -61,11 +69,11 @@ pub(super) fn restore(db: &Db, scan: &Scan) -> Result<()> {
 fn refill(
     db: &Db,
     scan: &Scan,
-    (id, table): (PartitionId, &TableRow),
+    (id, compaction): (PartitionId, &CompactionRow),
     lost: &Range<Offset>,
     mut restored: impl FnMut(Range<Offset>),
 ) -> Result<()> {
-    let (last, area) = (table.settled_upto, Area { id, number: table.area });
+    let (last, area) = (compaction.compacted_upto, Area { id, number: compaction.area });
     let is_usable = |run: &&Run| run.term == last.term && run.condition == Condition::Intact;
     let copies = scan.runs(id).iter().filter(is_usable).cloned().collect();
     let mut batch = WriteBatch::default();
@@ -80,8 +88,8 @@ fn refill(
             else {
                 continue;
             };
-            let value = settled::value(id, &header, head.term, &original);
-            batch.put_cf(&db.compacted(), area.settled(header.last_offset()), value);
+            let value = compacted_part::value(id, &header, head.term, &original);
+            batch.put_cf(&db.compacted(), area.compacted_key(header.last_offset()), value);
             restored(head.base_offset..head.next_offset());
             if batch.size_in_bytes() >= BYTES_MAX {
                 db.write(std::mem::take(&mut batch))?;

@@ -107,7 +107,7 @@ pub(super) fn record(db: &Db, damage: &Damage, forgotten: Option<Forgotten>) -> 
         Some(Forgotten::Logs(ids)) => ids.contains(&id),
         _ if damage.has_exact_meta() => false,
         _ => {
-            !damage.tables.is_empty()
+            !damage.sst_files.is_empty()
                 || damage.appended_since.as_ref().is_some_and(|ids| !ids.contains(&id))
         }
     };
@@ -149,7 +149,7 @@ fn losses(db: &Db, may_lack_end: impl Fn(PartitionId) -> bool) -> Result<Vec<Los
             .filter(|lost| lost.is_compacted)
             .filter_map(|lost| lost.within(state.area(partition)))
         {
-            faults.add_compacted(offsets.start..offsets.end.min(state.table.settled));
+            faults.add_compacted(offsets.start..offsets.end.min(state.compaction.compacted_end));
         }
         // The metadata log has no offsets, and cannot be used past a hole.
         let may_lack_end =

@@ -4,19 +4,19 @@
 
 use super::Verify;
 use crate::encoding::batch::Marker;
+use crate::encoding::compaction::row;
 use crate::encoding::entry::EntryKind;
 use crate::encoding::keys::Area;
 use crate::encoding::record::Head;
-use crate::encoding::table::row;
 use crate::ids::{Offset, PartitionId};
 use crate::log::aborted::{self, transactional_data};
-use crate::log::table::{committed, markers};
+use crate::log::compaction::{committed, markers};
 
 impl<P: FnMut(u64, u64)> Verify<'_, P> {
     /// Reads the cursors of the keyed logs. One that does not decode is reported with the other rows of the key index.
     pub(super) fn cursors(&mut self) {
-        for (id, rows) in self.rows.iter_mut().filter(|(_, rows)| rows.table.keyed) {
-            let area = Area { id: *id, number: rows.table.area };
+        for (id, rows) in self.rows.iter_mut().filter(|(_, rows)| rows.compaction.keyed) {
+            let area = Area { id: *id, number: rows.compaction.area };
             rows.cursor = committed::stored_cursor(&self.store.db, area).unwrap_or_default();
         }
     }

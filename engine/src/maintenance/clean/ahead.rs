@@ -1,19 +1,19 @@
-//! What lies ahead of what is settled: the next batches of which something may stay.
+//! What lies ahead of what is compacted: the next batches of which something may stay.
 //!
 //! Invariant: batches are passed over unread only from one row of the sparse index to another, when every offset between is known to
 //! go and none of the batches is kept for its producer.
 
 use super::View;
+use crate::encoding::compaction::CleanRules;
 use crate::encoding::entry::{Entry, EntryKind, PayloadPart};
 use crate::encoding::rows::SparseRow;
-use crate::encoding::table::CleanRules;
 use crate::error::Result;
 use crate::ids::{Index, Offset};
 use crate::log::PartitionLog;
 use crate::state::sparse::SparseIndex;
 use crate::state::survey::Fates;
 
-/// The part of a log that a pass has yet to settle.
+/// The part of a log that a pass has yet to compact.
 pub(super) struct Ahead<'a> {
     pub(super) log: &'a PartitionLog,
     pub(super) view: &'a View,
@@ -29,7 +29,7 @@ pub(super) struct Next {
 }
 
 impl Ahead<'_> {
-    /// About `bytes_max` of the batches from the offset `from` and the entry `start` on; none when all are settled.
+    /// About `bytes_max` of the batches from the offset `from` and the entry `start` on; none when all are compacted.
     pub(super) fn next(&self, (from, start): (Offset, Index), bytes_max: usize) -> Result<Next> {
         let (behind_gone, end) = self.piece(from, bytes_max)?;
         let behind_gone = behind_gone.filter(|row| row.index > start);

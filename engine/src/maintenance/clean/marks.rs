@@ -2,8 +2,8 @@
 
 use super::View;
 use crate::clock;
-use crate::encoding::table::CleanRules;
-use crate::encoding::table::row::{self, Mark};
+use crate::encoding::compaction::CleanRules;
+use crate::encoding::compaction::row::{self, Mark};
 use crate::error::Result;
 use crate::ids::{Index, Offset};
 use crate::log::PartitionLog;
@@ -85,7 +85,7 @@ impl PartitionLog {
         iterator.status().map_err(db.unreadable(self.id(), Index(0)))?;
         known.remember(&marks.unexpired);
         let mut state = self.partition.live()?;
-        if state.table_epoch == view.epoch {
+        if state.compaction_epoch == view.epoch {
             state.unexpired = known;
         }
         Ok(marks)

@@ -1,32 +1,32 @@
-//! Spilling: a survey that has found more superseded records than it may remember has them marked before settling begins.
+//! Spilling: a survey that has found more superseded records than it may remember has them marked before compacting begins.
 //!
 //! Invariant: the marks are written together with the pass's bound, below which the newer records lie and no truncation
 //! reaches. A survey that is begun again marks the same records again, which the sweep tolerates even if they are gone.
 
 use super::View;
-use crate::encoding::rows::TableRow;
-use crate::encoding::table::CleanStep;
-use crate::encoding::table::row::Mark;
+use crate::encoding::compaction::CleanStep;
+use crate::encoding::compaction::row::Mark;
+use crate::encoding::rows::CompactionRow;
 use crate::error::Result;
 use crate::ids::Offset;
 use crate::log::PartitionLog;
-use crate::log::table::maintain::Step;
+use crate::log::compaction::maintain::Step;
 use crate::state::cursors::Sweep;
 
 impl PartitionLog {
-    /// Marks settled records as superseded; `None` when the table has changed meanwhile and nothing was marked.
+    /// Marks compacted records as superseded; `None` when the compaction state has changed meanwhile and nothing was marked.
     pub(super) fn spill(&self, view: &View, superseded: &[Offset]) -> Result<Option<CleanStep>> {
-        let (pass_from, pass_until) = (view.table.passed(), view.until);
-        let mut table = TableRow { pass_from, pass_until, ..view.table };
+        let (pass_from, pass_until) = (view.compaction.passed(), view.until);
+        let mut compaction = CompactionRow { pass_from, pass_until, ..view.compaction };
         let mut step = Step::default();
         for offset in superseded.iter().filter(|offset| **offset >= view.log_start) {
-            table.marked += 1;
+            compaction.marked += 1;
             step.mark(view.area, *offset, Mark::Superseded);
         }
-        let waited = step.publish(self, view.epoch, table, |state, table| {
-            state.table.marked = table.marked;
-            state.table.pass_from = table.pass_from;
-            state.table.pass_until = table.pass_until;
+        let waited = step.publish(self, view.epoch, compaction, |state, compaction| {
+            state.compaction.marked = compaction.marked;
+            state.compaction.pass_from = compaction.pass_from;
+            state.compaction.pass_until = compaction.pass_until;
             state.sweep = Sweep::default();
         })?;
         Ok(waited.map(|waited| CleanStep { waited, ..CleanStep::default() }))

@@ -1,4 +1,4 @@
-//! Sweeping: settled batches lose the records that are marked, in the order of offsets.
+//! Sweeping: compacted batches lose the records that are marked, in the order of offsets.
 //!
 //! Invariants:
 //! - A tombstone goes after everything it superseded: that lies before it.
@@ -9,18 +9,18 @@
 use super::marks::Marks;
 use super::{ROWS_MAX, View};
 use crate::encoding::batch::{self, Header};
+use crate::encoding::compaction::row::{self, Mark};
+use crate::encoding::compaction::unpacked::{Left, Unpacked};
+use crate::encoding::compaction::{CleanRules, CleanStep};
 use crate::encoding::keys::behind;
 use crate::encoding::offset_sum::OffsetSum;
-use crate::encoding::rows::{SPARSE_BYTES, TableRow};
-use crate::encoding::table::row::{self, Mark};
-use crate::encoding::table::unpacked::{Left, Unpacked};
-use crate::encoding::table::{CleanRules, CleanStep};
+use crate::encoding::rows::{CompactionRow, SPARSE_BYTES};
 use crate::error::Result;
 use crate::ids::{Index, Offset, Term};
 use crate::log::PartitionLog;
-use crate::log::table::maintain::{Rows, Step};
-use crate::log::table::markers::Removed;
-use crate::log::table::settled::{self, Batches};
+use crate::log::compaction::compacted_part::{self, Batches};
+use crate::log::compaction::maintain::{Rows, Step};
+use crate::log::compaction::markers::Removed;
 use crate::state::command::{Home, RowChange};
 use crate::state::cursors::Sweep;
 
@@ -28,7 +28,7 @@ use crate::state::cursors::Sweep;
 const POINT_DELETES_MAX: usize = 256;
 
 impl PartitionLog {
-    /// Takes marked records out of settled batches.
+    /// Takes marked records out of compacted batches.
     pub(super) fn sweep(&self, view: &View, rules: &CleanRules) -> Result<CleanStep> {
         let sweep = std::mem::take(&mut self.partition.live()?.sweep);
         let from = sweep.to;
@@ -38,7 +38,7 @@ impl PartitionLog {
             log: self,
             view,
             rules,
-            table: view.table,
+            compaction: view.compaction,
             step: Step::default(),
             done: CleanStep::default(),
             written: 0,
@@ -92,7 +92,7 @@ struct Sweeping<'a> {
     log: &'a PartitionLog,
     view: &'a View,
     rules: &'a CleanRules,
-    table: TableRow,
+    compaction: CompactionRow,
     step: Step,
     done: CleanStep,
     written: usize,
@@ -148,9 +148,9 @@ impl Sweeping<'_> {
 
     /// Removes the batch that ends with `last`.
     fn delete(&mut self, last: Offset, payload: &[u8]) {
-        self.table.bytes = self.table.bytes.saturating_sub(payload.len() as u64);
-        self.table.offset_sum.remove(OffsetSum::of(last));
-        let key = self.view.area.settled(last);
+        self.compaction.bytes = self.compaction.bytes.saturating_sub(payload.len() as u64);
+        self.compaction.offset_sum.remove(OffsetSum::of(last));
+        let key = self.view.area.compacted_key(last);
         self.step.rows.push(RowChange::Delete { home: Home::Compacted, key });
         self.removed.remove(payload, &mut self.step);
     }
@@ -190,7 +190,7 @@ impl Sweeping<'_> {
         for (at, _) in &due {
             self.unmark(*at);
         }
-        let key = self.view.area.settled(last);
+        let key = self.view.area.compacted_key(last);
         match left {
             // A repeated mark of its last record has replaced that of the empty batch (`spill.rs`).
             Left::All if unpacked.count() == 0 && !was_empty => {
@@ -202,7 +202,7 @@ impl Sweeping<'_> {
                 self.written += bytes.len();
                 let new = u64::try_from(bytes.len()).unwrap_or(0);
                 self.done.written_bytes += new;
-                self.table.bytes = (self.table.bytes + new).saturating_sub(old);
+                self.compaction.bytes = (self.compaction.bytes + new).saturating_sub(old);
                 let header =
                     Header::parse_stored(&bytes).map_err(|invalid| corrupt(invalid.to_string()))?;
                 if header.record_count == 0 && !was_empty {
@@ -210,7 +210,7 @@ impl Sweeping<'_> {
                     self.step.mark(self.view.area, last, Mark::Empty);
                 }
                 let term = Term(u64::try_from(header.leader_epoch).unwrap_or(0));
-                let value = settled::value(self.log.id(), &header, term, &bytes);
+                let value = compacted_part::value(self.log.id(), &header, term, &bytes);
                 self.step.rows.push(RowChange::Put { home: Home::Compacted, key, value });
             }
             Left::Nothing => {
@@ -274,7 +274,7 @@ impl Sweeping<'_> {
         let horizon = self.rules.horizon();
         for marker in self.removed.released_markers(self.log)? {
             self.step.mark(self.view.area, marker, Mark::Tombstone(horizon));
-            self.table.horizon = self.table.horizon.min(horizon);
+            self.compaction.horizon = self.compaction.horizon.min(horizon);
             if next.is_none_or(|next| marker < next) {
                 self.sweep.left += 1;
                 self.sweep.horizon = self.sweep.horizon.min(horizon);
@@ -296,21 +296,22 @@ impl Sweeping<'_> {
         match next {
             Some(to) => sweep = Sweep { to, ..self.sweep },
             None => {
-                self.table.marked = self.sweep.left;
-                self.table.horizon = self.sweep.horizon;
+                self.compaction.marked = self.sweep.left;
+                self.compaction.horizon = self.sweep.horizon;
             }
         }
-        if self.step.rows.is_empty() && self.table == self.view.table {
+        if self.step.rows.is_empty() && self.compaction == self.view.compaction {
             log.partition.live()?.sweep = sweep;
             return Ok(self.done);
         }
-        let waited = self.step.publish(log, self.view.epoch, self.table, |state, table| {
-            state.table.bytes = table.bytes;
-            state.table.offset_sum = table.offset_sum;
-            state.table.marked = table.marked;
-            state.table.horizon = table.horizon;
-            state.sweep = sweep;
-        })?;
+        let waited =
+            self.step.publish(log, self.view.epoch, self.compaction, |state, compaction| {
+                state.compaction.bytes = compaction.bytes;
+                state.compaction.offset_sum = compaction.offset_sum;
+                state.compaction.marked = compaction.marked;
+                state.compaction.horizon = compaction.horizon;
+                state.sweep = sweep;
+            })?;
         Ok(waited.map(|waited| CleanStep { waited, ..self.done }).unwrap_or_default())
     }
 }

@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use crate::encoding::compaction::{CleanRules, row};
 use crate::encoding::entry::{EntryKind, NewEntry};
 use crate::encoding::keys::{self, Tag};
 use crate::encoding::records::{Head, NO_HEADERS, NewRecord};
 use crate::encoding::rows::{self, Truncated};
 use crate::encoding::samples;
-use crate::encoding::table::{CleanRules, row};
 use crate::ids::{Index, Offset, PartitionId, Term};
 use crate::log::logs::Engine;
 use crate::log::{PartitionLog, wait};
@@ -56,18 +56,18 @@ fn what_was_truncated_is_known_after_a_restart() {
 }
 
 #[test]
-fn of_a_table_of_format_3_everything_may_have_been_truncated() {
+fn of_a_key_index_of_format_3_everything_may_have_been_truncated() {
     let dir = tempfile::tempdir().expect("a directory");
     let (engine, log) = open(dir.path());
     log.set_keyed(true).expect("it gets an index");
     append(&log, 0..9, &KEYS);
     {
         let db = log.handle.core.read().expect("it is open");
-        let mut row = rows::table(&log.partition.live().expect("it is there").table);
+        let mut row = rows::compaction(&log.partition.live().expect("it is there").compaction);
         row[0] = 1;
         row.truncate(1 + 14 * 8);
         let mut batch = rocksdb::WriteBatch::default();
-        batch.put_cf(&db.meta(), keys::one(Tag::Table, ID), row);
+        batch.put_cf(&db.meta(), keys::one(Tag::Compaction, ID), row);
         db.write(batch).expect("it is written");
     }
     engine.close().expect("it closes");
@@ -151,14 +151,18 @@ fn rows_of_records_that_went_stay_until_compaction_and_no_longer() {
 }
 
 #[test]
-fn a_refreshed_table_with_more_keys_than_a_survey_remembers_is_cleaned_across_a_restart() {
+fn a_refreshed_log_with_more_keys_than_a_survey_remembers_is_cleaned_across_a_restart() {
     let dir = tempfile::tempdir().expect("a directory");
     let (engine, log, rules) = refreshed(dir.path());
     let until = rules.until;
     while log.cleanliness(until).unwrap().marked == 0 {
         assert!(!log.clean(&rules).unwrap().is_finished);
     }
-    assert_eq!(log.partition.live().unwrap().table.settled, Offset(3000), "marked before settling");
+    assert_eq!(
+        log.partition.live().unwrap().compaction.compacted_end,
+        Offset(3000),
+        "marked before compacting"
+    );
     engine.close().expect("it closes");
     let (_engine, log) = open(dir.path());
     clean(&log, 6000);
@@ -168,7 +172,7 @@ fn a_refreshed_table_with_more_keys_than_a_survey_remembers_is_cleaned_across_a_
     assert_eq!(newest(&log), [Some(1); 10]);
 }
 
-/// A table whose 3,000 settled records are all superseded by a second batch, and rules that clean both.
+/// A log whose 3,000 compacted records are all superseded by a second batch, and rules that clean both.
 fn refreshed(dir: &std::path::Path) -> (Engine, PartitionLog, CleanRules) {
     let (engine, log) = open(dir);
     log.set_keyed(true).expect("it gets an index");

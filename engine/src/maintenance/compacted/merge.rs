@@ -10,7 +10,7 @@ use bytes::Bytes;
 use super::narrow::filtered;
 use super::{CompactedRange, SCAN_BYTES, overlaps};
 use crate::encoding::batch::Header;
-use crate::encoding::table::unpacked::Unpacked;
+use crate::encoding::compaction::unpacked::Unpacked;
 use crate::error::Result;
 use crate::ids::Offset;
 use crate::log::PartitionLog;
@@ -47,7 +47,7 @@ impl PartitionLog {
         let faults = self.faults().compacted;
         let is_lost = |last: Offset| overlaps(&faults, &(last..Offset(last.0 + 1)));
         let (mut merged, mut at) = (BTreeMap::new(), range.offsets.start);
-        while at < range.offsets.end.min(view.table.settled) {
+        while at < range.offsets.end.min(view.compaction.compacted_end) {
             let own;
             (own, at) = self.stored_batches(view, at..range.offsets.end, SCAN_BYTES)?;
             for batch in own {

@@ -9,13 +9,13 @@
 use std::ops::Range;
 
 use super::{SCAN_BYTES, has_index, overlaps, without};
+use crate::encoding::compaction::row::{self, Mark, Part, RowKey};
+use crate::encoding::compaction::unpacked::{Left, Unpacked};
 use crate::encoding::records::Record;
-use crate::encoding::table::row::{self, Mark, Part, RowKey};
-use crate::encoding::table::unpacked::{Left, Unpacked};
 use crate::error::{Error, Result};
 use crate::ids::{Index, Offset};
 use crate::log::PartitionLog;
-use crate::log::table::maintain::{Rows, Step};
+use crate::log::compaction::maintain::{Rows, Step};
 use crate::state::view::View;
 use crate::store::db::{DBRawIterator, Db};
 
@@ -62,7 +62,7 @@ impl<'a> Judge<'a> {
                 _ if offset < view.log_start => false,
                 _ if !has_index(view) => true,
                 Some(key) => {
-                    let newest = self.rows.newest(key, view.table.bound())?;
+                    let newest = self.rows.newest(key, view.compaction.bound())?;
                     newest.is_some_and(|newest| (offset..=last).contains(&newest))
                 }
                 // The cleaner keeps and marks one if it is the log's last record.
@@ -139,8 +139,9 @@ impl PartitionLog {
             None => gaps.push(gap),
         };
         let (mut at, mut end) = (view.log_start, view.log_start);
-        while at < view.table.settled {
-            let (batches, next) = self.stored_batches(view, at..view.table.settled, SCAN_BYTES)?;
+        while at < view.compaction.compacted_end {
+            let (batches, next) =
+                self.stored_batches(view, at..view.compaction.compacted_end, SCAN_BYTES)?;
             let (db, mut step) = (self.handle.core.read()?, Step::default());
             let mut judge = Judge::new(&db, view);
             for batch in batches {
@@ -155,17 +156,17 @@ impl PartitionLog {
             drop(judge);
             drop(db);
             if !step.rows.is_empty() {
-                step.publish(self, view.epoch, view.table, |_, _| ())?;
+                step.publish(self, view.epoch, view.compaction, |_, _| ())?;
             }
             at = next;
         }
-        add(end..view.table.settled);
+        add(end..view.compaction.compacted_end);
         Ok(gaps)
     }
 
     /// Those of `gaps` in which the index has a live record or a transaction marker, each from the first of these on.
     fn missing(&self, view: &View, gaps: &[Range<Offset>]) -> Result<Vec<Range<Offset>>> {
-        if gaps.first() == Some(&(view.log_start..view.table.settled)) {
+        if gaps.first() == Some(&(view.log_start..view.compaction.compacted_end)) {
             // It may be the batch that erasure has left, whose records need no keys.
             return Ok(gaps.to_vec());
         }
@@ -178,7 +179,9 @@ impl PartitionLog {
             for _ in 0..SCAN_ROWS {
                 let Some((key, value)) = rows.item() else { break };
                 let live = match RowKey::decode(key) {
-                    Some(row) if row.offset >= view.table.bound() || row.rows == newest => None,
+                    Some(row) if row.offset >= view.compaction.bound() || row.rows == newest => {
+                        None
+                    }
                     Some(row) => {
                         row.rows.clone_into(&mut newest);
                         Some(row.offset)

@@ -83,7 +83,7 @@ impl Ballast {
     /// Runs `recover` on a nearly full disk, and releases space only as fast as that uses it. Space that it frees becomes ballast.
     /// Whatever is free when the process is killed may go to another program, so this keeps enough for the next start.
     ///
-    /// `None` if the disk has room, or if it has failed. The caller then recovers as usual, and the ballast is not in its way.
+    /// `None` if the disk has space, or if it has failed. The caller then recovers as usual, and the ballast is not in its way.
     pub(crate) fn ration<T>(
         dir: &Path,
         options: &Options,

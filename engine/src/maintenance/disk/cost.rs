@@ -8,8 +8,8 @@ const ENTRY_BYTES: u64 = 128;
 /// A key index row without the record's key and inline value, and the most that those add (`engine/FORMAT.md`).
 const ROW_BYTES: u64 = 48;
 const ROW_CONTENT_BYTES_MAX: u64 = 2 * 1024 + 32 + 256;
-/// A compressed batch is measured only if its upper bound exceeds this part of the room.
-const ROOM_PARTS: u64 = 256;
+/// A compressed batch is measured only if its upper bound exceeds this part of the available space.
+const AVAILABLE_PARTS: u64 = 256;
 
 /// Space per byte that a compaction step reads.
 pub const CLEANING_FACTOR: u64 = 2;
@@ -17,12 +17,12 @@ pub const CLEANING_FACTOR: u64 = 2;
 pub const INDEXING_FACTOR: u64 = 64;
 
 /// The cost of a batch in its stored form, with its key index rows if the topic is `keyed`.
-pub(super) fn of_batch(batch: &[u8], keyed: bool, room: impl FnOnce() -> u64) -> u64 {
-    let rows = if keyed { row_bytes(batch, room()) } else { 0 };
+pub(super) fn of_batch(batch: &[u8], keyed: bool, available: impl FnOnce() -> u64) -> u64 {
+    let rows = if keyed { row_bytes(batch, available()) } else { 0 };
     2 * (ENTRY_BYTES + batch.len() as u64 + rows)
 }
 
-fn row_bytes(batch: &[u8], room: u64) -> u64 {
+fn row_bytes(batch: &[u8], available: u64) -> u64 {
     let (Ok(header), Some(body)) = (Header::parse_prefix(batch), batch.get(HEADER_BYTES..)) else {
         return 0;
     };
@@ -31,8 +31,8 @@ fn row_bytes(batch: &[u8], room: u64) -> u64 {
     let content = match header.codec() {
         // The header has the original size, also if the batch is compressed at rest.
         0 => bound.min(header.batch_bytes as u64),
-        _ if bound <= room / ROOM_PARTS => bound,
-        number => codec::decompress_within(number, body, bound.min(room))
+        _ if bound <= available / AVAILABLE_PARTS => bound,
+        number => codec::decompress_within(number, body, bound.min(available))
             .map_or(bound, |records| records.len() as u64),
     };
     count * ROW_BYTES + content

@@ -11,7 +11,7 @@ use super::volume::Volume;
 
 /// The time that a proposed batch is given to pass from Raft's queue to the engine's.
 const HANDOFF: Duration = Duration::from_millis(50);
-/// The room on a file system without a size. Sums of it must not overflow.
+/// The available space on a file system without a size. Sums of it must not overflow.
 const UNLIMITED: u64 = 1 << 60;
 
 /// One measurement, in bytes.
@@ -30,7 +30,7 @@ pub(super) struct Ledger {
     pub(super) sample: Sample,
     /// Since when records are refused.
     pub(super) short_since: Option<Instant>,
-    /// When a writer last found no room.
+    /// When a writer last found no space.
     pub(super) denied_at: Option<Instant>,
     /// When that was not because of other grants.
     pub(super) too_large_at: Option<Instant>,
@@ -66,7 +66,7 @@ impl Ledger {
         }
         // Writes resume a little above the reserve, so that leadership does not flap.
         let more = self.short_since.map_or(0, |_| self.limits.reserve / 8);
-        let is_short = self.measured_room(Priority::Records) <= more;
+        let is_short = self.measured_available(Priority::Records) <= more;
         self.short_since = is_short.then(|| self.short_since.unwrap_or(now));
     }
 
@@ -80,7 +80,7 @@ impl Ledger {
     }
 
     /// What a writer could use if nothing had been granted since the measurement.
-    pub(super) fn measured_room(&self, priority: Priority) -> u64 {
+    pub(super) fn measured_available(&self, priority: Priority) -> u64 {
         let Sample { volume, pending, ballast } = self.sample;
         if self.lacking_inodes(priority).is_some() {
             return 0;
@@ -94,16 +94,16 @@ impl Ledger {
     }
 
     /// What a writer may use now.
-    pub(super) fn room(&self, priority: Priority) -> u64 {
+    pub(super) fn available(&self, priority: Priority) -> u64 {
         if priority == Priority::Records && self.short_since.is_some() {
             return 0;
         }
-        self.measured_room(priority).saturating_sub(self.granted)
+        self.measured_available(priority).saturating_sub(self.granted)
     }
 
-    /// Whether records are accepted, and grants have taken a third of their room.
+    /// Whether records are accepted, and grants have taken a third of their available space.
     pub(super) fn is_contended(&self) -> bool {
-        self.short_since.is_none() && self.granted > self.measured_room(Priority::Records) / 3
+        self.short_since.is_none() && self.granted > self.measured_available(Priority::Records) / 3
     }
 
     /// What a start would write if the process were killed once the engine has all that is granted. A grant counts every byte twice.
@@ -118,7 +118,7 @@ impl Ledger {
         needed(self.unflushed(pending)) > needed(pending).max(ballast)
     }
 
-    /// Whether a new measurement could find more room without anything being freed.
+    /// Whether a new measurement could find more space without anything being freed.
     pub(super) fn has_returns(&self) -> bool {
         self.returned + self.aging > 0
     }
@@ -127,7 +127,7 @@ impl Ledger {
     /// ever counting as full.
     pub(super) fn take(&mut self, priority: Priority, bytes: u64) -> bool {
         let bound = if priority == Priority::Records { Priority::Cleaner } else { priority };
-        let fits = self.room(priority) > 0 && bytes <= self.room(bound);
+        let fits = self.available(priority) > 0 && bytes <= self.available(bound);
         if fits {
             self.granted += bytes;
         }

@@ -1,10 +1,10 @@
 //! How much space each kind of writer must leave to the others. Pure.
 //!
 //! ```text
-//! room  0 ── 1 ─────── 2 ─────────── 4 margins ── + a bucket ── + the cleaner's share ── free space at the reserve
+//! space 0 ── 1 ─────── 2 ─────────── 4 margins ── + a bucket ── + the cleaner's share ── free space at the reserve
 //! stop       Upkeep    Coordinator   Quorum       Cleaner       Records                  Records
 //! ```
-//! Room is free space less what the engine has yet to write. Metadata, votes, markers and log start moves are never refused.
+//! Available space is free space less what the engine has yet to write. Metadata, votes, markers and log start moves are never refused.
 
 use crate::options::Options;
 
@@ -82,12 +82,12 @@ impl Limits {
         (ballast.min(self.ballast) / MARGINS).max(MARGIN_BYTES_MIN)
     }
 
-    /// The room that only coordinators, upkeep and control entries may use.
+    /// The space that only coordinators, upkeep and control entries may use.
     fn essential(&self) -> u64 {
         4 * self.margin(self.ballast)
     }
 
-    /// The room that a writer must leave while the ballast has this size.
+    /// The space that a writer must leave while the ballast has this size.
     pub(super) fn floor(&self, priority: Priority, ballast: u64) -> u64 {
         match priority {
             Priority::Upkeep => self.margin(ballast),
@@ -121,7 +121,7 @@ impl Limits {
 
     /// The size for a ballast that has `held` of its `wanted` bytes.
     ///
-    /// The first half is released as essential writers need it. The rest is halved whenever the room falls below every floor,
+    /// The first half is released as essential writers need it. The rest is halved whenever the available space falls below every floor,
     /// so some is left for the next time and for a restart.
     pub(super) fn ballast_target(&self, held: u64, wanted: u64, free: u64, pending: u64) -> u64 {
         let available = (held + free).saturating_sub(pending);
@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn the_ballast_makes_room_for_coordinators_repeatedly_and_grows_back() {
+    fn the_ballast_frees_space_for_coordinators_repeatedly_and_grows_back() {
         let limits = Limits::new(64 << 20, None, &Options::default().fit(64 << 20));
         let (wanted, mut held) = (limits.ballast, limits.ballast);
         for _ in 0..4 {

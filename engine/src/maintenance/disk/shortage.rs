@@ -13,7 +13,7 @@ pub const NEARLY_FULL: &str = "the broker's disk is nearly full";
 #[derive(Debug, Clone, Copy)]
 pub struct Shortage {
     lack: Lack,
-    /// Since when the disk is full; `None` if there is only too little room at the moment.
+    /// Since when the disk is full; `None` if there is only too little available space at the moment.
     pub since: Option<Instant>,
 }
 

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use crate::clock::is_future;
-use crate::encoding::table::Cleanliness;
+use crate::encoding::compaction::Cleanliness;
 use crate::error::Result;
 use crate::ids::Offset;
 use crate::log::PartitionLog;
@@ -57,7 +57,7 @@ pub fn without_held_tombstone(
     if is_held { Cleanliness { next_horizon_ms: i64::MAX, ..cleanliness } } else { cleanliness }
 }
 
-/// The share of bytes that are not settled, 0 to 1.
+/// The share of bytes that are not compacted, 0 to 1.
 #[expect(clippy::cast_precision_loss, reason = "53 bits are enough for a share")]
 pub fn ratio(cleanliness: &Cleanliness) -> f64 {
     let all = cleanliness.settled_bytes.saturating_add(cleanliness.dirty_bytes);
@@ -102,13 +102,13 @@ pub fn dirt(
     lag_ms: i64,
     now_ms: i64,
 ) -> Result<(Offset, Cleanliness)> {
-    let settled = log.settled().map_or(Offset(0), |settled| settled.next_offset);
+    let compacted_end = log.settled().map_or(Offset(0), |compacted| compacted.next_offset);
     let mut until = end;
     if lag_ms > 0 {
         let since_ms = now_ms.saturating_sub(lag_ms);
-        let young = log.find_timestamp(since_ms, settled, end)?;
+        let young = log.find_timestamp(since_ms, compacted_end, end)?;
         let young = young.map_or(end, |young| young.base_offset);
-        until = log.first_appended_since(since_ms, young)?.max(settled).min(end);
+        until = log.first_appended_since(since_ms, young)?.max(compacted_end).min(end);
     }
     Ok((until, log.cleanliness(until)?))
 }

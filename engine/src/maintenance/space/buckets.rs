@@ -21,8 +21,8 @@ use crate::state::command::Op;
 use crate::store::bucket;
 use crate::store::db::{Db, failed};
 
-/// A bucket is rewritten when it has this many tables more than its size justifies.
-const SURPLUS_TABLES_MAX: u64 = 16;
+/// A bucket is rewritten when it has this many SST files more than its size justifies.
+const SURPLUS_SSTS_MAX: u64 = 16;
 
 impl Engine {
     /// Closes the active buckets that are finished, and drops buckets that no log refers to, while `has_time`.
@@ -33,12 +33,12 @@ impl Engine {
     ) -> Result<()> {
         let (core, mut unneeded) = (&self.handle.core, Vec::new());
         let (db, history) = (core.read()?, core.clock.history());
-        core.buckets.lock().count_tables(&db);
+        core.buckets.lock().count_ssts(&db);
         for (id, row, _) in &census.rows {
             let is_unneeded = !census.weights.contains_key(id) && !census.pinned.contains(id);
             if row.state == BucketState::Active {
                 let is_finished = core.buckets.lock().is_finished(*id, is_unneeded, &history);
-                if !is_finished && !self.has_small_tables(&db, *id, row) {
+                if !is_finished && !self.has_small_ssts(&db, *id, row) {
                     continue;
                 }
                 self.change_bucket(*id, Some(BucketState::Closed))?;
@@ -75,15 +75,15 @@ impl Engine {
         Ok(candidates)
     }
 
-    /// The tables that buckets of `bytes` in all have beyond what their size justifies. If there are any, copying them costs at most
-    /// one small table's worth of bytes for each table that goes.
-    pub(super) fn surplus_tables(&self, db: &Db, ids: &[BucketId], bytes: u64) -> u64 {
-        let justified = bytes / self.handle.core.sizes.small_table_bytes().max(1);
-        ids.iter().map(|id| db.bucket_tables(*id) as u64).sum::<u64>().saturating_sub(justified)
+    /// The SST files that buckets of `bytes` in all have beyond what their size justifies. If there are any, copying them costs at most
+    /// one small SST file's worth of bytes for each SST file that goes.
+    pub(super) fn surplus_ssts(&self, db: &Db, ids: &[BucketId], bytes: u64) -> u64 {
+        let justified = bytes / self.handle.core.sizes.small_sst_bytes().max(1);
+        ids.iter().map(|id| db.bucket_ssts(*id) as u64).sum::<u64>().saturating_sub(justified)
     }
 
-    pub(super) fn has_small_tables(&self, db: &Db, id: BucketId, row: &BucketRow) -> bool {
-        self.surplus_tables(db, &[id], row.bytes) > SURPLUS_TABLES_MAX
+    pub(super) fn has_small_ssts(&self, db: &Db, id: BucketId, row: &BucketRow) -> bool {
+        self.surplus_ssts(db, &[id], row.bytes) > SURPLUS_SSTS_MAX
     }
 
     fn drop_bucket(&self, id: BucketId) -> Result<()> {

@@ -19,8 +19,8 @@ use crate::state::reclamation::{Reclamation, Weights};
 
 /// A class's small closed buckets are merged when it has more than this many. Steady retention leaves fewer.
 const SMALL_BUCKETS_MAX: usize = 8;
-/// They are also merged when they have more than this many surplus tables together.
-const SMALL_TABLES_MAX: u64 = 6;
+/// They are also merged when they have more than this many surplus SST files together.
+const SMALL_SSTS_MAX: u64 = 6;
 
 /// What a log holds in one segment.
 #[derive(Debug, Clone, Copy)]
@@ -102,7 +102,7 @@ impl Engine {
             let bucket = Bucket {
                 is_active,
                 is_packed: id.class == id.class.relocated(),
-                is_fragmented: !is_active && self.has_small_tables(&db, *id, row),
+                is_fragmented: !is_active && self.has_small_ssts(&db, *id, row),
                 usage: *usage,
                 unflushed_bytes: if usage.saving_bytes > 0 { db.unflushed_bytes(*id) } else { 0 },
                 saved_bytes: db.block_saving(*id, usage).map_or(0, |saved| saved.bytes),
@@ -120,7 +120,7 @@ impl Engine {
         }
         small.retain(|_, ids| {
             let bytes = ids.iter().map(|id| buckets[id].written_bytes()).sum();
-            ids.len() > SMALL_BUCKETS_MAX || self.surplus_tables(&db, ids, bytes) > SMALL_TABLES_MAX
+            ids.len() > SMALL_BUCKETS_MAX || self.surplus_ssts(&db, ids, bytes) > SMALL_SSTS_MAX
         });
         for id in small.into_values().flatten() {
             buckets.entry(id).and_modify(|bucket| bucket.is_fragmented = true);

@@ -107,7 +107,7 @@ impl Step<'_> {
             (RETRY_MS_MIN << self.state.erasure_attempts.min(32)).min(deadline_ms / RETRY_PART);
         let is_due = has_passed(from_ms, deadline_ms / 2)
             && self.state.erasure_failed_ms.is_none_or(|failed_ms| has_passed(failed_ms, retry_ms))
-            && (self.room)() > 0;
+            && (self.free_space)() > 0;
         let is_late = has_passed(from_ms, deadline_ms / 4 * 3);
         let earlier_ms = if is_late { (deadline_ms / 2).saturating_sub(FOLLOW_UP_MS) } else { 0 };
         Ok(is_due.then(|| now_ms.saturating_sub(earlier_ms)))
@@ -120,12 +120,12 @@ impl Step<'_> {
         let is_damaged = !self.census.pinned.is_empty() || !self.engine.damaged().is_empty();
         let mut omission = is_damaged.then(|| "a log is corrupt".to_owned());
         for log in &self.census.logs {
-            live(log.trim_settled())?;
-            let is_trimmed = (self.room)() > 0
+            live(log.trim_compacted())?;
+            let is_trimmed = (self.free_space)() > 0
                 && match live(log.trim_first_batch((rules.last_stable)(log.id()))) {
                     // Retention has moved the log start offset meanwhile.
                     Err(Error::OffsetOutOfRange { .. }) => {
-                        live(log.trim_settled()).map(|_| true)?
+                        live(log.trim_compacted()).map(|_| true)?
                     }
                     trimmed => trimmed?.unwrap_or(true),
                 };

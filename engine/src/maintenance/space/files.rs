@@ -13,14 +13,14 @@ use crate::write::checkpoint::{self, Purpose};
 const MANIFEST_ROUNDS_MAX: usize = 256;
 
 impl Engine {
-    /// Keeps the number of files in proportion to the data: merges small tables outside the buckets.
+    /// Keeps the number of files in proportion to the data: merges small SST files outside the buckets.
     /// Buckets are merged by [`Engine::reclaim`]. Blocks.
     ///
     /// # Errors
     /// [`crate::Error::Storage`], [`crate::Error::Directory`], [`crate::Error::Closed`].
     pub fn merge_small_files(&self) -> Result<()> {
         let core = &self.handle.core;
-        core.read()?.merge_small_tables(core.sizes.small_table_bytes())
+        core.read()?.merge_small_ssts(core.sizes.small_sst_bytes())
     }
 
     /// The space of the journal: up to a checkpoint, what is written during it, and as much for spares.

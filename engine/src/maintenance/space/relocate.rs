@@ -38,7 +38,7 @@ impl Step<'_> {
     /// Relocates all readable entries of a closed bucket, durable on return.
     pub(super) fn empty(&mut self, id: BucketId) -> Result<Outcome> {
         let Some(bucket) = self.plan.buckets.get(&id) else { return Ok(Outcome::Done) };
-        if bucket.copy_bytes() > (self.room)() {
+        if bucket.copy_bytes() > (self.free_space)() {
             return self.leave(id);
         }
         self.state.emptying.insert(id);
@@ -107,17 +107,17 @@ impl Step<'_> {
                 run.log.check_open()?;
                 std::thread::sleep(SPARE_POLL);
             }
-            let bytes = match run.log.relocate_piece(run, (self.room)(), self.is_compressible(run))
-            {
-                Ok(Some(bytes)) => bytes,
-                Ok(None) => {
-                    outcome = Outcome::Blocked;
-                    break;
-                }
-                Err(Error::Corrupt { .. }) if run.is_stale() => continue,
-                Err(Error::Deleted(_)) => continue,
-                Err(error) => return Err(error),
-            };
+            let bytes =
+                match run.log.relocate_piece(run, (self.free_space)(), self.is_compressible(run)) {
+                    Ok(Some(bytes)) => bytes,
+                    Ok(None) => {
+                        outcome = Outcome::Blocked;
+                        break;
+                    }
+                    Err(Error::Corrupt { .. }) if run.is_stale() => continue,
+                    Err(Error::Deleted(_)) => continue,
+                    Err(error) => return Err(error),
+                };
             self.copied_bytes += bytes;
             core.disk_usage.lock().relocated_bytes += bytes;
             unsynced += bytes.max(PIECE_COST_MIN);
@@ -149,18 +149,18 @@ impl Step<'_> {
 }
 
 impl PartitionLog {
-    /// Queues the first piece of `run` for the writer and returns its size; `None` if it does not fit in `room`.
-    fn relocate_piece(&self, run: &Run, room: u64, compresses: bool) -> Result<Option<u64>> {
+    /// Queues the first piece of `run` for the writer and returns its size; `None` if it does not fit in `free_space`.
+    fn relocate_piece(&self, run: &Run, free_space: u64, compresses: bool) -> Result<Option<u64>> {
         // Inline entries are written twice.
-        let room = usize::try_from(room / 2).unwrap_or(usize::MAX);
+        let free_space = usize::try_from(free_space / 2).unwrap_or(usize::MAX);
         let level = self.partition.compression_level.lock().filter(|_| compresses);
         let Some((mut piece, saved)) =
-            self.read_piece(run, (room / 2).clamp(1, PIECE_BYTES), level)?
+            self.read_piece(run, (free_space / 2).clamp(1, PIECE_BYTES), level)?
         else {
             return Ok(Some(0));
         };
         let bytes = piece.bytes();
-        if bytes > room {
+        if bytes > free_space {
             return Ok(None);
         }
         self.handle.core.submit(&self.partition, bytes, None, |state| {

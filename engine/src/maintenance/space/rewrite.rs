@@ -89,22 +89,24 @@ impl Step<'_> {
             })
         };
         let (mut at, mut unowned) = (Vec::new(), 0);
-        for log in self.census.logs.iter().filter(|log| log.partition.state.lock().has_table()) {
+        for log in
+            self.census.logs.iter().filter(|log| log.partition.state.lock().has_compaction_state())
+        {
             let Some((extent, size)) = live(log.extent())?.zip(live(log.size())?) else { continue };
-            let table = log.partition.state.lock().table;
-            let (start, end) = match table.staging {
+            let compaction = log.partition.state.lock().compaction;
+            let (start, end) = match compaction.staging {
                 true => keys::all_areas(log.id()),
-                false => Area { id: log.id(), number: table.area }.bounds(),
+                false => Area { id: log.id(), number: compaction.area }.bounds(),
             };
             let before = before.get(&log.id()).copied().unwrap_or(0);
             // The rows of removed records become obsolete only when the cleaner's pass ends.
-            let is_cleaning = table.keyed && log.aborted_floor() < table.pass_until;
+            let is_cleaning = compaction.keyed && log.aborted_floor() < compaction.pass_until;
             let removed =
                 if is_cleaning { before } else { extent.end.saturating_sub(size.live_bytes) };
             let since = removed.abs_diff(before);
             let dead = |bytes| share(bytes, since, (since + size.live_bytes).max(1));
             let [index, batches] = sizes(&start, &end);
-            found.dead_bytes += dead(batches) + if table.keyed { dead(index) } else { index };
+            found.dead_bytes += dead(batches) + if compaction.keyed { dead(index) } else { index };
             found.removed.insert(log.id(), removed);
             unowned += sizes(&at, &start).iter().sum::<u64>();
             at = end;
@@ -157,7 +159,7 @@ impl Step<'_> {
             let is_damaged =
                 [KEYS, COMPACTED].iter().any(|name| db.uncompacted.lock().contains(*name));
             if is_damaged
-                || (self.room)()
+                || (self.free_space)()
                     <= owned_bytes.min(db.compaction_bytes_max(core.sizes.memtable_bytes()))
             {
                 return Ok(Outcome::Blocked);
@@ -211,8 +213,8 @@ impl PartitionLog {
         // Unlike a compaction, an iterator does not see the rows that a truncation has deleted.
         let filter =
             Filter::of(self.id(), Bounds { truncated: Truncated::default(), ..state.bounds() });
-        let (table_epoch, keys) = (state.table_epoch, state.area(self.id()).bounds());
-        Ok(PruneCursor { table_epoch, filter, keys })
+        let (compaction_epoch, keys) = (state.compaction_epoch, state.area(self.id()).bounds());
+        Ok(PruneCursor { compaction_epoch, filter, keys })
     }
 
     /// Deletes some obsolete rows of the key index, and returns where to continue.
@@ -242,7 +244,7 @@ impl PartitionLog {
             *has_pruned = true;
             log::wait(|done| {
                 self.handle.core.submit(&self.partition, bytes, Some(done), |state| {
-                    let is_current = state.table_epoch == cursor.table_epoch;
+                    let is_current = state.compaction_epoch == cursor.compaction_epoch;
                     Ok(is_current.then(|| Change {
                         op: Op::Rows(deletes),
                         seq: state.next_seq(),

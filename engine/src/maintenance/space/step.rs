@@ -30,7 +30,7 @@ pub(super) struct Step<'a> {
     pub(super) census: Census,
     pub(super) plan: Plan,
     /// The bytes that may be written now.
-    pub(super) room: &'a dyn Fn() -> u64,
+    pub(super) free_space: &'a dyn Fn() -> u64,
     pub(super) deadline: Instant,
     pub(super) copied_bytes: u64,
     /// Buckets that this step has emptied and not dropped.
@@ -71,7 +71,7 @@ impl<'a> Step<'a> {
             state,
             census,
             plan,
-            room: rules.room,
+            free_space: rules.room,
             deadline: Instant::now(),
             copied_bytes: 0,
             emptied: Vec::new(),
@@ -87,7 +87,7 @@ impl<'a> Step<'a> {
     pub(super) fn pace(&mut self) -> Result<()> {
         let (core, worked) = (&self.engine.handle.core, self.working_since.elapsed());
         if worked >= BURST {
-            if !self.plan.pressed && core.room.taken() > 0 {
+            if !self.plan.pressed && core.queue_budget.taken() > 0 {
                 std::thread::sleep((worked * PAUSE_FACTOR).min(PAUSE_MAX));
             }
             self.working_since = Instant::now();
@@ -124,11 +124,11 @@ impl<'a> Step<'a> {
             return Ok(false);
         }
         let due = self.plan.buckets.iter().find(|(id, bucket)| {
-            bucket.compressible_bytes(core.sizes.small_table_bytes()) > 0
+            bucket.compressible_bytes(core.sizes.small_sst_bytes()) > 0
                 && self.is_available(**id)
                 && !self.state.emptying.contains(id)
                 && !bucket.usage.is_damaged
-                && bucket.copy_bytes() <= (self.room)()
+                && bucket.copy_bytes() <= (self.free_space)()
         });
         let Some((&id, _)) = due else {
             return Ok(false);

@@ -157,7 +157,7 @@ fn measure_blocks(
 fn read_chunk(run: &mut Run, found: &mut Found) -> Result<bool> {
     let Run { log, generation, segment, range } = run;
     let db = log.handle.core.read()?;
-    let _tables = db.reserve_tables(segment.bucket)?;
+    let _sst_files = db.reserve_ssts(segment.bucket)?;
     let walk = Walk { uses_caches: false, ..log.walk(*generation, READ_AT_ONCE_MAX) };
     let mut rows = Rows::new(&walk, &db, segment.bucket, range.clone());
     let limit = found.usage.row_bytes + CHUNK_BYTES;

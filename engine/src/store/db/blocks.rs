@@ -108,7 +108,8 @@ impl Db {
         id: PartitionId,
         range: &Range<Index>,
     ) -> (u64, u64) {
-        let (Some(family), Ok(_tables)) = (self.bucket(bucket), self.reserve_tables(bucket)) else {
+        let (Some(family), Ok(_sst_files)) = (self.bucket(bucket), self.reserve_ssts(bucket))
+        else {
             return (0, 1);
         };
         let mut options = ReadOptions::default();

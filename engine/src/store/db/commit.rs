@@ -177,7 +177,7 @@ impl Db {
 
     /// Whether the next group goes to blocks that the journal has already. A copy-on-write file system takes new ones.
     pub(crate) fn overwrites_journal(&self) -> bool {
-        self.journal().has_prefilled_room() && self.payloads.holes_free_space()
+        self.journal().has_prefilled_space() && self.payloads.holes_free_space()
     }
 
     /// Whether a power failure would lose a batch that is logged.

@@ -262,9 +262,9 @@ pub(crate) fn append(file: &mut Vec<u8>, number: Option<[u8; 4]>, mut record: &[
         if BLOCK_BYTES - file.len() % BLOCK_BYTES < header_bytes(number) {
             file.resize(file.len().next_multiple_of(BLOCK_BYTES), 0);
         }
-        let room = BLOCK_BYTES - file.len() % BLOCK_BYTES - header_bytes(number);
+        let free_bytes = BLOCK_BYTES - file.len() % BLOCK_BYTES - header_bytes(number);
         let bytes;
-        (bytes, record) = record.split_at(record.len().min(room));
+        (bytes, record) = record.split_at(record.len().min(free_bytes));
         let kind = if record.is_empty() { kinds.1 } else { kinds.0 } + number.map_or(0, |_| LAST);
         let covered = [&[kind], number.as_slice().as_flattened(), bytes].concat();
         file.extend(checksum(&covered));

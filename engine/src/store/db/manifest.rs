@@ -40,7 +40,7 @@ const FILE_FIELD_MAX: u64 = 17;
 
 /// A live SST file.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Table {
+pub(super) struct SstEntry {
     pub(super) family: u64,
     pub(super) bytes: u64,
     /// The highest sequence number in it.
@@ -51,7 +51,7 @@ pub(super) struct Table {
 #[derive(Default)]
 struct Edit {
     family: u64,
-    added: Vec<(u64, Table)>,
+    added: Vec<(u64, SstEntry)>,
     last_sequence: u64,
 }
 
@@ -70,7 +70,7 @@ pub(crate) struct Manifest {
     /// The highest sequence number that was flushed, by column family id.
     pub(crate) flushed: BTreeMap<u64, u64>,
     /// The live SST files by number.
-    pub(super) tables: BTreeMap<u64, Table>,
+    pub(super) sst_files: BTreeMap<u64, SstEntry>,
     /// Whether a record was skipped for a single wrong bit. If that is in its length, RocksDB silently drops the later ones too.
     pub(super) has_flipped_bit: bool,
     next_file: u64,
@@ -105,7 +105,8 @@ impl Manifest {
             decoded.ok_or_else(|| unknown(format_args!("MANIFEST tag or field (tag {tag})")))?;
         }
         let Edit { family, added, last_sequence } = edit;
-        self.tables.extend(added.into_iter().map(|(at, table)| (at, Table { family, ..table })));
+        self.sst_files
+            .extend(added.into_iter().map(|(at, sst_file)| (at, SstEntry { family, ..sst_file })));
         let flushed = self.flushed.entry(family).or_default();
         *flushed = last_sequence.max(*flushed);
         log_file::append(&mut self.contents, None, bytes);
@@ -127,7 +128,7 @@ impl Manifest {
             BARE_WAL_DELETION => self.wal_sizes = self.wal_sizes.split_off(&varint(rest)?),
             DELETED_FILE => {
                 let (_level, number) = (varint(rest)?, varint(rest)?);
-                self.tables.remove(&number);
+                self.sst_files.remove(&number);
             }
             NEW_FILE => edit.add_file(rest)?,
             FAMILY => edit.family = varint(rest)?,
@@ -136,7 +137,7 @@ impl Manifest {
             }
             DROP_FAMILY => {
                 self.families.remove(&edit.family);
-                self.tables.retain(|_, table| table.family != edit.family);
+                self.sst_files.retain(|_, sst_file| sst_file.family != edit.family);
             }
             _ => return None,
         }
@@ -158,11 +159,11 @@ impl Manifest {
     }
 
     /// The paths and sizes of the live SST files.
-    pub(crate) fn table_files(&self) -> impl Iterator<Item = (PathBuf, u64)> {
-        self.tables.iter().map(|(number, table)| (self.table_path(*number), table.bytes))
+    pub(crate) fn sst_sizes(&self) -> impl Iterator<Item = (PathBuf, u64)> {
+        self.sst_files.iter().map(|(number, sst_file)| (self.sst_path(*number), sst_file.bytes))
     }
 
-    pub(super) fn table_path(&self, number: u64) -> PathBuf {
+    pub(super) fn sst_path(&self, number: u64) -> PathBuf {
         self.path.with_file_name(format!("{number:06}.sst"))
     }
 
@@ -191,11 +192,14 @@ impl Manifest {
         self.edit(&[LOG_NUMBER, number, FAMILY, family], "");
     }
 
-    pub(crate) fn remove_table(&mut self, table: &rocksdb::LiveFile) -> io::Result<()> {
-        let number = table.name.trim_start_matches('/').trim_end_matches(".sst");
+    pub(crate) fn remove_sst(&mut self, sst_file: &rocksdb::LiveFile) -> io::Result<()> {
+        let number = sst_file.name.trim_start_matches('/').trim_end_matches(".sst");
         let number = number.parse().map_err(io::Error::other)?;
-        let family = self.family(&table.column_family_name).ok_or(io::ErrorKind::InvalidData)?;
-        self.edit(&[DELETED_FILE, table.level.unsigned_abs().into(), number, FAMILY, family], "");
+        let family = self.family(&sst_file.column_family_name).ok_or(io::ErrorKind::InvalidData)?;
+        self.edit(
+            &[DELETED_FILE, sst_file.level.unsigned_abs().into(), number, FAMILY, family],
+            "",
+        );
         Ok(())
     }
 
@@ -228,7 +232,7 @@ impl Edit {
         let (_level, number, bytes) = (varint(rest)?, varint(rest)?, varint(rest)?);
         let (_first_key, _last_key) = (prefixed(rest)?, prefixed(rest)?);
         let (_first, last) = (varint(rest)?, varint(rest)?);
-        self.added.push((number, Table { family: 0, bytes, last_sequence: last }));
+        self.added.push((number, SstEntry { family: 0, bytes, last_sequence: last }));
         self.last_sequence = self.last_sequence.max(last);
         loop {
             match varint(rest)? {

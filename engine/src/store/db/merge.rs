@@ -1,6 +1,6 @@
-//! Merges small table files with RocksDB's own compactions.
+//! Merges small SST files with RocksDB's own compactions.
 //!
-//! Not here: the usual way to merge a bucket's tables, which is relocation (`space.rs`). A compaction that meets a damaged
+//! Not here: the usual way to merge a bucket's SST files, which is relocation (`space.rs`). A compaction that meets a damaged
 //! block stops all writes, whereas a relocation only leaves that bucket in place.
 
 use std::collections::BTreeMap;
@@ -21,12 +21,12 @@ use crate::options::Options;
 use crate::store::descriptors::Budget;
 use crate::store::format;
 
-/// Adjacent small tables of a leveled family are merged once there are this many, ...
+/// Adjacent small SST files of a leveled family are merged once there are this many, ...
 const RUN_MIN: usize = 8;
 /// ... and at most this many at a time.
 const RUN_MAX: usize = 32;
 
-/// Merges the tables of `buckets` in a closed store, a few at a time, until each bucket is readable within `budget`.
+/// Merges the SST files of `buckets` in a closed store, a few at a time, until each bucket is readable within `budget`.
 ///
 /// The store is opened for this alone, so that a compaction that fails does not affect the engine.
 pub(super) fn wide_buckets(
@@ -48,19 +48,19 @@ pub(super) fn wide_buckets(
 }
 
 impl Db {
-    /// Merges one run of small tables in each level of the leveled families. RocksDB moves a table that overlaps no other
+    /// Merges one run of small SST files in each level of the leveled families. RocksDB moves an SST file that overlaps no other
     /// down the levels without rewriting it, so keys that only grow would leave one file for each flush.
-    pub(crate) fn merge_small_tables(&self, small_bytes: u64) -> Result<()> {
+    pub(crate) fn merge_small_ssts(&self, small_bytes: u64) -> Result<()> {
         let mut levels: BTreeMap<(String, i32), Vec<LiveFile>> = BTreeMap::new();
-        for table in self.inner.live_files().map_err(failed("listing SST files"))? {
-            if table.level > 0 {
-                let level = (table.column_family_name.clone(), table.level);
-                levels.entry(level).or_default().push(table);
+        for sst_file in self.inner.live_files().map_err(failed("listing SST files"))? {
+            if sst_file.level > 0 {
+                let level = (sst_file.column_family_name.clone(), sst_file.level);
+                levels.entry(level).or_default().push(sst_file);
             }
         }
-        for ((name, _), mut tables) in levels {
-            tables.sort_by(|a, b| a.start_key.cmp(&b.start_key));
-            let mut runs = tables.split(|table| table.size as u64 >= small_bytes);
+        for ((name, _), mut sst_files) in levels {
+            sst_files.sort_by(|a, b| a.start_key.cmp(&b.start_key));
+            let mut runs = sst_files.split(|sst_file| sst_file.size as u64 >= small_bytes);
             let Some(run) = runs.find(|run| run.len() >= RUN_MIN) else { continue };
             let (first, last) = (&run[0], &run[run.len().min(RUN_MAX) - 1]);
             self.compact(&name, first.start_key.as_deref(), last.end_key.as_deref());

@@ -9,7 +9,7 @@ use super::manifest::Manifest;
 use super::options::{Kinds, database_options, node_options};
 use super::reopen::SHARED;
 use super::trash::Trash;
-use super::{COMPACTED, Db, KEYS, failed, log_file, merge, preflight, released, tables};
+use super::{COMPACTED, Db, KEYS, failed, log_file, merge, preflight, released, sst_files};
 use crate::encoding::keys::{BucketId, META};
 use crate::error::{Error, Result};
 use crate::options::Options;
@@ -52,7 +52,7 @@ impl Db {
         let (_lock, compacts) = (Lock::take(dir)?, opening == Opening::Usual);
         preflight::admit(dir, options, budget, opening)?;
         let (db, buckets) = Self::open_as_it_is(dir, options, budget, compacts)?;
-        let is_wide = |id: &BucketId| db.bucket_tables(*id) > budget.readable_tables_max();
+        let is_wide = |id: &BucketId| db.bucket_ssts(*id) > budget.readable_ssts_max();
         let wide: Vec<_> = buckets.iter().copied().filter(is_wide).collect();
         if wide.is_empty() {
             return Ok((db, buckets));
@@ -120,7 +120,7 @@ impl Db {
         ))
     }
 
-    /// Has RocksDB make a new manifest of the tables that it can read; the others go to `lost`.
+    /// Has RocksDB make a new manifest of the SST files that it can read; the others go to `lost`.
     pub(crate) fn repair(dir: &Path) -> Result<()> {
         let budget = Budget::new(descriptors::default_share());
         let database = database_options(false, &Options::default(), budget);
@@ -168,7 +168,7 @@ impl Db {
     /// Opens RocksDB in `dir` to look at it: nothing is written, and a damaged file is no reason not to open.
     pub(crate) fn open_read_only(dir: &Path) -> Result<(Self, Vec<BucketId>)> {
         let budget = Budget::new(descriptors::default_share());
-        let files = tables::open_all_if_possible(&format::store(dir), budget);
+        let files = sst_files::open_all_if_possible(&format::store(dir), budget);
         let view = |is_strict| Self::view(dir, &Options::default(), files, is_strict, Shown::All);
         // As a node would, which stops at the first bad record of the log; if not even that goes, whatever can be read.
         view(true).or_else(|_| view(false))

@@ -34,7 +34,7 @@ fn pinned() -> std::result::Result<rocksdb::Options, rocksdb::Error> {
 }
 
 /// The layout of SST files that `store/sst.rs` parses. RocksDB's defaults change between versions.
-fn pinned_table() -> BlockBasedOptions {
+fn pinned_table_options() -> BlockBasedOptions {
     let mut table = BlockBasedOptions::default();
     table.set_format_version(7);
     table.set_checksum_type(ChecksumType::XXH3);
@@ -64,7 +64,7 @@ pub(super) fn database_options(
 ) -> std::result::Result<rocksdb::Options, rocksdb::Error> {
     // Flush and compaction threads are set apart: the sum setting would give flushes one of four.
     // The rate of delayed writes is out of reach: only full memtables may hold the writer back.
-    // Tables are written and read in pieces of 512 KiB. A sync waits for the piece in progress, but a flush gets only about one
+    // SST files are written and read in pieces of 512 KiB. A sync waits for the piece in progress, but a flush gets only about one
     // piece through per sync, so with smaller ones it falls behind the journal.
     // No preallocation: each WAL file would take the space of a memtable, however little it holds.
     let mut out = pinned()?.get_options_from_string(format!(
@@ -73,15 +73,15 @@ pub(super) fn database_options(
          writable_file_max_buffer_size=524288;compaction_readahead_size=524288;\
          enforce_write_buffer_manager_during_recovery=true",
         // Each holds a descriptor, so there are more than two only where those are plentiful.
-        cores::flush_threads_max().min(2 + budget.tables / 64),
+        cores::flush_threads_max().min(2 + budget.sst_files / 64),
     ))?;
     // RocksDB's repair writes SST files with these options.
-    out.set_block_based_table_factory(&pinned_table());
+    out.set_block_based_table_factory(&pinned_table_options());
     out.create_if_missing(true);
     out.create_missing_column_families(true);
     out.set_max_open_files(max_open_files(budget));
     // Each shard rounds its capacity up and evicts by itself.
-    out.set_table_cache_num_shard_bits(if budget.tables < 1024 { 0 } else { 3 });
+    out.set_table_cache_num_shard_bits(if budget.sst_files < 1024 { 0 } else { 3 });
     out.set_max_file_opening_threads(2);
     out.set_wal_recovery_mode(DBRecoveryMode::PointInTime);
     out.set_track_and_verify_wals_in_manifest(true);
@@ -116,11 +116,11 @@ pub(super) fn database_options(
 fn bucket_options(options: &Options) -> std::result::Result<rocksdb::Options, rocksdb::Error> {
     // The first key of every block lies in the index, so that a seek reads one block and not one of
     // each file. Insertion hints are kept per partition: runs of one partition insert in O(1). Most of the
-    // cache is for index blocks, without which a read begins with one from each table of its bucket; few
+    // cache is for index blocks, without which a read begins with one from each SST file of its bucket; few
     // shards, so that a block with a large batch in it drives out no index. Every row is a restart point, so that a repair
     // finds those behind a damaged one (`carve/blocks.rs`).
     let mut base = pinned()?;
-    base.set_block_based_table_factory(&pinned_table());
+    base.set_block_based_table_factory(&pinned_table_options());
     let mut out = base.get_options_from_string(format!(
         "memtable_insert_with_hint_prefix_extractor=rocksdb.FixedPrefix.4;compression_opts={{level=1}};\
          block_based_table_factory={{index_type=kBinarySearchWithFirstKey;\
@@ -147,12 +147,12 @@ fn bucket_options(options: &Options) -> std::result::Result<rocksdb::Options, ro
     Ok(out)
 }
 
-/// RocksDB's `max_open_files` for a budget: it subtracts ten for files that are not tables.
+/// RocksDB's `max_open_files` for a budget: it subtracts ten for files that are not SST files.
 pub(super) fn max_open_files(budget: Budget) -> i32 {
-    i32::try_from(budget.tables + 10).unwrap_or(i32::MAX)
+    i32::try_from(budget.sst_files + 10).unwrap_or(i32::MAX)
 }
 
-/// Options under which RocksDB merges a bucket's tables until it has few enough. Only universal compaction bounds the
+/// Options under which RocksDB merges a bucket's SST files until it has few enough. Only universal compaction bounds the
 /// number of its inputs, and only if size amplification never triggers a full one.
 pub(super) fn merging_options(
     bucket: &rocksdb::Options,
@@ -163,8 +163,8 @@ pub(super) fn merging_options(
          level0_file_num_compaction_trigger={};ttl=0;periodic_compaction_seconds=0;\
          compaction_options_universal={{size_ratio=100;max_merge_width={};\
          max_size_amplification_percent=4000000000}}",
-        budget.bucket_tables_max(),
-        budget.readable_tables_max(),
+        budget.bucket_ssts_max(),
+        budget.readable_ssts_max(),
     ))
 }
 
@@ -227,10 +227,10 @@ impl Kinds {
 
 /// Rows of the key index come in any order and are looked up one by one: small blocks, so that a look-up reads little, and a cache
 /// of their own, which nothing else can empty. A row goes into the memtable from where the last one went, as those of a batch come
-/// in order; memtables are small, and as many as are one of another family are written to one table together.
+/// in order; memtables are small, and as many as are one of another family are written to one SST file together.
 ///
 /// There are no filters of prefixes: with them (RocksDB 11.8, an iterator with `prefix_same_as_start`) look-ups after a kill missed a
-/// table that had thousands of rows of a key, most of them deleted, and cleaning left a superseded record behind.
+/// SST file that had thousands of rows of a key, most of them deleted, and cleaning left a superseded record behind.
 fn keys_options(
     hinted: rocksdb::Options,
     options: &Options,
@@ -249,9 +249,9 @@ fn keys_options(
     out
 }
 
-/// Tables with blocks of so many bytes.
+/// Options for SST files with blocks of so many bytes.
 fn table(cache: &Cache, block_bytes: usize) -> BlockBasedOptions {
-    let mut table = pinned_table();
+    let mut table = pinned_table_options();
     table.set_block_size(block_bytes);
     table.set_cache_index_and_filter_blocks(true);
     table.set_pin_l0_filter_and_index_blocks_in_cache(true);
@@ -283,7 +283,7 @@ fn unstalled(out: &mut rocksdb::Options) {
 }
 
 fn meta_options(mut out: rocksdb::Options, options: &Options, cache: &Cache) -> rocksdb::Options {
-    let mut table = pinned_table();
+    let mut table = pinned_table_options();
     table.set_block_size(8 << 10);
     table.set_bloom_filter(10.0, false);
     table.set_block_cache(cache);

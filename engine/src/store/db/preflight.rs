@@ -19,7 +19,7 @@ use super::open::{Opening, Shown, refused};
 use super::options::max_open_files;
 use super::stamp::Stamp;
 use super::wal::Survey;
-use super::{Db, failed, outdated, prune, released, tables, wal, wal_gaps};
+use super::{Db, failed, outdated, prune, released, sst_files, wal, wal_gaps};
 use crate::encoding::keys::{self, BucketId, META, Tag};
 use crate::encoding::rows::{self, BucketState};
 use crate::error::{Error, Result};
@@ -151,14 +151,14 @@ pub(crate) fn examine(
     if manifest.has_flipped_bit {
         return Err(damaged(dir, "a record of the MANIFEST is damaged"));
     }
-    tables::check_present(dir, &manifest)?;
+    sst_files::check_present(dir, &manifest)?;
     let identity = db.raw().get_db_identity().map_err(failed("reading the store ID"))?;
     let store_id = watermark::store_id(&identity);
     let survey = wal::survey(&wal::live_files(dir)?, &store_id).map_err(unusable(dir, &store))?;
-    let strays = tables_except(dir, manifest.table_files().map(|(path, _)| path).collect())?;
+    let strays = ssts_except(dir, manifest.sst_sizes().map(|(path, _)| path).collect())?;
     let mut findings = Findings { strays, ..Findings::default() };
     let synced = mark.filter(|mark| mark.store == store_id).map(|mark| mark.sequence);
-    if outdated::omits_tables(&manifest, &findings.strays, synced) {
+    if outdated::omits_ssts(&manifest, &findings.strays, synced) {
         return Err(damaged(dir, "the MANIFEST is truncated or outdated, and omits SST files"));
     }
     findings.awaits_acceptance = mark.is_some_and(|mark| awaits_acceptance(&identity, &mark));
@@ -196,7 +196,8 @@ pub(crate) fn awaits_acceptance(identity: &[u8], mark: &Mark) -> bool {
 /// Whether a column family has an SST file, or rows in the WAL. A spare has neither.
 fn was_written(name: &str, manifest: &Manifest, survey: &Survey) -> bool {
     manifest.family(name).is_none_or(|id| {
-        survey.families.contains(&id) || manifest.tables.values().any(|table| table.family == id)
+        survey.families.contains(&id)
+            || manifest.sst_files.values().any(|sst_file| sst_file.family == id)
     })
 }
 
@@ -214,12 +215,12 @@ fn examine_absent(dir: &Path, mark: Option<Mark>) -> Result<Findings> {
 }
 
 /// A crash leaves such files, from an unfinished flush, compaction or drop. So does a MANIFEST that has lost its end.
-pub(crate) fn unlisted_tables(dir: &Path, db: &Db) -> Result<Vec<PathBuf>> {
+pub(crate) fn unlisted_ssts(dir: &Path, db: &Db) -> Result<Vec<PathBuf>> {
     let live = db.raw().live_files().map_err(failed("listing SST files"))?;
-    tables_except(dir, live.iter().map(|table| format::table(dir, table)).collect())
+    ssts_except(dir, live.iter().map(|sst_file| format::sst_path(dir, sst_file)).collect())
 }
 
-fn tables_except(dir: &Path, live: HashSet<PathBuf>) -> Result<Vec<PathBuf>> {
+fn ssts_except(dir: &Path, live: HashSet<PathBuf>) -> Result<Vec<PathBuf>> {
     Ok(format::files(dir, "sst")?.into_iter().filter(|file| !live.contains(file)).collect())
 }
 

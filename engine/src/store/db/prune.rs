@@ -49,7 +49,7 @@ pub(super) fn run(dir: &Path, _: Synced, opening: Opening) -> Result<()> {
     // RocksDB's own WAL has no marker, and the MANIFEST says which of its files each column family has.
     let first = files.first().and_then(|first| released::first_sequence(first));
     let prune = || {
-        first.map_or(Ok(()), |first| verify_tables(&manifest, first))?;
+        first.map_or(Ok(()), |first| verify_ssts(&manifest, first))?;
         remove_leftovers(&store, &manifest)?;
         // The journal may have the last copy of rows that a replaced SST file lacks.
         let first = first.filter(|_| !lost_rows::exists(dir));
@@ -66,11 +66,11 @@ pub(super) fn run(dir: &Path, _: Synced, opening: Opening) -> Result<()> {
 }
 
 /// Verifies the SST files that have changes from the sequence number `first` on.
-fn verify_tables(manifest: &Manifest, first: u64) -> io::Result<()> {
-    for (number, table) in manifest.tables.iter().filter(|it| it.1.last_sequence >= first) {
-        let (path, name) = (manifest.table_path(*number), manifest.families.get(&table.family));
+fn verify_ssts(manifest: &Manifest, first: u64) -> io::Result<()> {
+    for (number, sst_file) in manifest.sst_files.iter().filter(|it| it.1.last_sequence >= first) {
+        let (path, name) = (manifest.sst_path(*number), manifest.families.get(&sst_file.family));
         let is_bucket = name.and_then(|name| BucketId::from_family(name)).is_some();
-        sst::verify_file(&path, table.bytes, is_bucket)
+        sst::verify_file(&path, sst_file.bytes, is_bucket)
             .map_err(|error| io::Error::other(format!("{}: {error}", shown(path.display()))))?;
     }
     Ok(())
@@ -78,7 +78,7 @@ fn verify_tables(manifest: &Manifest, first: u64) -> io::Result<()> {
 
 /// Deletes the files that a successful opening deletes too.
 fn remove_leftovers(store: &Path, manifest: &Manifest) -> io::Result<()> {
-    let live: HashSet<_> = manifest.table_files().map(|(path, _)| path).collect();
+    let live: HashSet<_> = manifest.sst_sizes().map(|(path, _)| path).collect();
     for file in fs::read_dir(store)? {
         let path = file?.path();
         let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();

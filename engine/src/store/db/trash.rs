@@ -1,11 +1,11 @@
-//! The space of dropped tables goes back to the file system piece by piece, with a rest after each.
+//! The space of dropped SST files goes back to the file system piece by piece, with a rest after each.
 //!
 //! A file system that tells the disk what is free (`discard`) keeps it busy for as long as a file is large, and syncs wait
-//! (`engine/DESIGN.md`, "Gradual file deletion"). So tables are held open while RocksDB removes their names, and then cut shorter.
+//! (`engine/DESIGN.md`, "Gradual file deletion"). So SST files are held open while RocksDB removes their names, and then cut shorter.
 //!
 //! Invariants:
 //! - A file that has a name, be it a hard link of somebody else's, is never touched.
-//! - Nothing depends on it: what there is no room or time for is closed, which frees it at once, and so does the end of the process.
+//! - Nothing depends on it: what there is no space or time for is closed, which frees it at once, and so does the end of the process.
 
 use std::fs::File;
 use std::io;

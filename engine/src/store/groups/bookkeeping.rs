@@ -44,7 +44,7 @@ pub(crate) struct Changes {
 }
 
 impl Changes {
-    /// Makes room for a group of this many appends.
+    /// Makes space for a group of this many appends.
     pub(crate) fn reserve(&mut self, appends: usize) {
         let rows = 2 * appends + GROUP_ROWS;
         self.rows.reserve(rows);

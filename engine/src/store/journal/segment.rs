@@ -123,14 +123,15 @@ impl Tail {
                 self.write()?;
             }
             let in_block = usize::try_from(self.end() % BLOCK_BYTES as u64).unwrap_or_default();
-            let (room, rest) = (BLOCK_BYTES - in_block, &mut self.buffer.bytes()[self.used..]);
+            let (free_bytes, rest) =
+                (BLOCK_BYTES - in_block, &mut self.buffer.bytes()[self.used..]);
             self.is_dirty = true;
-            if room < HEADER_BYTES {
-                rest[..room].fill(0);
-                self.used += room;
+            if free_bytes < HEADER_BYTES {
+                rest[..free_bytes].fill(0);
+                self.used += free_bytes;
                 continue;
             }
-            let fragment = &mut rest[..room.min(HEADER_BYTES + left)];
+            let fragment = &mut rest[..free_bytes.min(HEADER_BYTES + left)];
             let mut at = HEADER_BYTES;
             for part in &mut parts {
                 let taken;

@@ -6,7 +6,7 @@
 //!
 //! Invariants:
 //! - The bytes are unverified and may be outdated. The caller verifies each batch against its row.
-//! - The cache holds at most [`OWN_MAX`] extents plus its room. An evicted one lives until the reads in progress have copied from it.
+//! - The cache holds at most [`OWN_MAX`] extents plus its budget. An evicted one lives until the reads in progress have copied from it.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
@@ -20,7 +20,7 @@ use crate::encoding::keys::BucketId;
 pub(super) const EXTENT_BYTES: usize = HUGE_PAGE_BYTES;
 /// The fixed cost of a request, as the bytes that a disk transfers in that time.
 const REQUEST_COST_BYTES: usize = 48 << 10;
-/// Extents that the cache may hold without room, and with any amount of it.
+/// Extents that the cache may hold without a budget, and with any amount of it.
 const OWN_MAX: usize = 8;
 const HELD_MAX: usize = 128;
 const CREDITS_MAX: usize = 32;
@@ -57,7 +57,7 @@ struct State {
     known: BTreeMap<Key, Demand>,
     credits: usize,
     /// Extents that may be held beyond [`OWN_MAX`].
-    room: usize,
+    budget: usize,
     /// Whether anything was asked for in this period.
     is_used: bool,
 }
@@ -91,11 +91,11 @@ impl State {
         Some((contents, evicted))
     }
 
-    /// Makes room for an extent. One that is used up goes even if there is room, because a new buffer costs more than its read.
+    /// Makes space for an extent. One that is used up goes even if there is space, because a new buffer costs more than its read.
     fn evict(&mut self) -> Option<Contents> {
         let mut older = self.held.iter().take(self.held.len() / 2);
         let used_up = older.position(|it| it.demand.bytes >= USED_UP_BYTES);
-        let oldest = (self.held.len() >= OWN_MAX + self.room).then_some(0);
+        let oldest = (self.held.len() >= OWN_MAX + self.budget).then_some(0);
         let evicted = self.held.remove(used_up.or(oldest)?)?;
         // So that no credit is spent on it for a straggler.
         self.remember(evicted.key, Demand::default());
@@ -133,10 +133,10 @@ impl Extents {
     }
 
     /// Sets the bytes that the cache may borrow, and gives back what exceeds them.
-    pub(crate) fn set_room(&self, bytes: usize) {
+    pub(crate) fn set_budget(&self, bytes: usize) {
         let mut state = self.0.lock();
-        state.room = (bytes / EXTENT_BYTES).min(HELD_MAX - OWN_MAX);
-        let excess = state.held.len().saturating_sub(OWN_MAX + state.room);
+        state.budget = (bytes / EXTENT_BYTES).min(HELD_MAX - OWN_MAX);
+        let excess = state.held.len().saturating_sub(OWN_MAX + state.budget);
         let _freed: Vec<_> = state.held.drain(..excess).collect();
         drop(state);
     }
@@ -158,7 +158,7 @@ impl Extents {
 
     pub(crate) fn clear(&self) {
         let mut state = self.0.lock();
-        let empty = State { room: state.room, ..State::default() };
+        let empty = State { budget: state.budget, ..State::default() };
         let _freed = std::mem::replace(&mut *state, empty);
         drop(state);
     }
@@ -196,7 +196,7 @@ mod tests {
     #[test]
     fn a_replay_of_all_logs_reads_each_extent_once_into_few_buffers() {
         let cache = Extents::default();
-        cache.set_room(usize::MAX);
+        cache.set_budget(usize::MAX);
         let (extents, singles) = replay(&cache, 0..LOGS, 4);
         assert_eq!((extents, singles, cache.borrowed_bytes()), (EXTENTS, 4 * 31, 0));
     }
@@ -207,12 +207,12 @@ mod tests {
     }
 
     #[test]
-    fn logs_that_are_far_apart_share_extents_within_the_room() {
+    fn logs_that_are_far_apart_share_extents_within_the_budget() {
         let cache = Extents::default();
-        cache.set_room(12 * EXTENT_BYTES);
+        cache.set_budget(12 * EXTENT_BYTES);
         assert_eq!(replay(&cache, 0..LOGS, 20).0, EXTENTS);
         assert_eq!(cache.borrowed_bytes(), 12 * EXTENT_BYTES);
-        cache.set_room(EXTENT_BYTES);
+        cache.set_budget(EXTENT_BYTES);
         assert_eq!(cache.borrowed_bytes(), EXTENT_BYTES);
         cache.age();
         cache.age();

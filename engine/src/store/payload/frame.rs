@@ -97,7 +97,7 @@ impl Frame {
         position
     }
 
-    /// Where the frame ends with room for `rows_bytes`.
+    /// Where the frame ends with space for `rows_bytes`.
     pub(crate) fn end(&self, rows_bytes: usize) -> u64 {
         let bytes = (HEADER_BYTES + rows_bytes) as u64 + self.batches_bytes;
         self.position + bytes.next_multiple_of(BLOCK_BYTES as u64)

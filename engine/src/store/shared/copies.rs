@@ -54,8 +54,8 @@ pub(crate) fn remove_stale(dir: &Path, files: &[LiveFile]) -> Result<HashSet<Pat
     Ok(missing)
 }
 
-/// Removes the copies of deleted files, and makes the missing ones within `room_bytes`. Returns whether every file has its copy.
-pub(crate) fn update(db: &Db, mut room_bytes: u64) -> Result<bool> {
+/// Removes the copies of deleted files, and makes the missing ones within `free_bytes`. Returns whether every file has its copy.
+pub(crate) fn update(db: &Db, mut free_bytes: u64) -> Result<bool> {
     let (dir, files) = (db.payloads.data_dir(), db.shared_files()?);
     let copies = directory(dir);
     if !copies.exists() {
@@ -64,7 +64,7 @@ pub(crate) fn update(db: &Db, mut room_bytes: u64) -> Result<bool> {
     let missing = remove_stale(dir, &files)?;
     let (mut is_complete, mut unknown) = (true, None);
     for file in files.iter().filter(|file| missing.contains(&path(dir, file))) {
-        match make(dir, file, &mut room_bytes) {
+        match make(dir, file, &mut free_bytes) {
             Ok(is_made) => is_complete &= is_made,
             Err(error) if is_file_damage(&error) => {
                 let is_known = db.uncompacted.lock().contains(&file.column_family_name);
@@ -74,7 +74,7 @@ pub(crate) fn update(db: &Db, mut room_bytes: u64) -> Result<bool> {
             }
             // The other files still get their copies.
             Err(error) if format::is_unknown(&error) => {
-                unknown = Some(unusable(dir, &format::table(dir, file))(error));
+                unknown = Some(unusable(dir, &format::sst_path(dir, file))(error));
             }
             Err(error) => return Err(unusable(dir, &path(dir, file))(error)),
         }
@@ -84,7 +84,7 @@ pub(crate) fn update(db: &Db, mut room_bytes: u64) -> Result<bool> {
 
 /// Verifies the part of a file that is copied, and opens the file there. Returns the length of that part too.
 fn source(dir: &Path, file: &LiveFile) -> io::Result<(File, u64)> {
-    let (path, size) = (format::table(dir, file), file.size as u64);
+    let (path, size) = (format::sst_path(dir, file), file.size as u64);
     let start = if is_recoverable(file) {
         Reader::open(&path, size)?.layout(false)?.blocks.last().map_or(0, |last| last.extent.end)
     } else {
@@ -95,12 +95,12 @@ fn source(dir: &Path, file: &LiveFile) -> io::Result<(File, u64)> {
     Ok((source, size - start))
 }
 
-fn make(dir: &Path, file: &LiveFile, room_bytes: &mut u64) -> io::Result<bool> {
-    if *room_bytes < file.size as u64 {
+fn make(dir: &Path, file: &LiveFile, free_bytes: &mut u64) -> io::Result<bool> {
+    if *free_bytes < file.size as u64 {
         return Ok(false);
     }
     let (mut source, bytes) = source(dir, file)?;
-    *room_bytes -= bytes;
+    *free_bytes -= bytes;
     let unfinished = directory(dir).join("unfinished");
     let (mut copy, mut buffer) = (File::create(&unfinished)?, vec![0; 128 << 10]);
     // Not `io::copy`: on XFS and Btrfs, both files would share their blocks.

@@ -43,14 +43,14 @@ impl Replacement {
     /// `None` if the file would lose rows that cannot be recovered.
     pub(crate) fn prepare(dir: &Path, file: &LiveFile) -> Result<Option<Self>> {
         // After a crash, RocksDB removes it once the SST file is gone.
-        let path = format::table(dir, file).with_extension("dbtmp");
+        let path = format::sst_path(dir, file).with_extension("dbtmp");
         let mut new = Self { path, is_written: false, lost: Vec::new() };
         new.write(dir, file).map_err(unusable(dir, &new.path))?;
         Ok((new.lost.is_empty() || is_recoverable(file)).then_some(new))
     }
 
     fn write(&mut self, dir: &Path, file: &LiveFile) -> io::Result<()> {
-        let (damaged, size) = (format::table(dir, file), file.size as u64);
+        let (damaged, size) = (format::sst_path(dir, file), file.size as u64);
         let mut options = File::options();
         let out = options.read(true).write(true).create(true).truncate(true).open(&self.path)?;
         out.set_len(size)?;
@@ -120,7 +120,7 @@ impl Replacement {
 
     /// Puts it in the place of `file`, durable on return. RocksDB must be closed, and the lost ranges recorded.
     pub(crate) fn install(&self, dir: &Path, file: &LiveFile) -> Result<()> {
-        let (store, damaged) = (format::store(dir), format::table(dir, file));
+        let (store, damaged) = (format::store(dir), format::sst_path(dir, file));
         if self.lost.iter().any(|range| range.is_compacted) && damaged.exists() {
             let kept = copies::path(dir, file).with_extension(copies::DAMAGED);
             if !self.is_written || fs::hard_link(&damaged, kept).is_err() {
@@ -132,7 +132,7 @@ impl Replacement {
                 fs::rename(&self.path, &damaged)?;
             } else {
                 let mut manifest = Manifest::read(&store)?;
-                manifest.remove_table(file)?;
+                manifest.remove_sst(file)?;
                 manifest.write()?;
                 intact(|| fs::remove_file(&damaged))?;
             }

@@ -40,7 +40,7 @@ fn a_row_that_may_have_been_truncated_supersedes_none() {
 }
 
 #[test]
-fn another_table_keeps_all_of_its_rows() {
+fn another_key_index_keeps_all_of_its_rows() {
     let starts = Starts::default();
     starts.set(ID, Bounds { start: Offset(10), passed: Offset(50), ..Bounds::default() });
     starts.reset(ID);

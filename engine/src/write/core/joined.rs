@@ -34,10 +34,10 @@ impl Core {
         assert!(!appends.is_empty(), "an append has at least one log");
         assert!(appends.is_sorted_by(|a, b| a.0.id < b.0.id), "logs are locked in order");
         let bytes = appends.iter().map(|(_, entries)| bytes_of(entries)).sum();
-        self.room.take(bytes)?;
+        self.queue_budget.take(bytes)?;
         let sent = self.send_joined(appends, bytes, done);
         if !matches!(sent, Ok(true)) {
-            self.room.give_back(bytes);
+            self.queue_budget.give_back(bytes);
         }
         sent
     }

@@ -38,7 +38,7 @@ impl Sizes {
     }
 
     /// SST files below this size are worth merging.
-    pub(crate) fn small_table_bytes(&self) -> u64 {
+    pub(crate) fn small_sst_bytes(&self) -> u64 {
         self.memtable_bytes() / 8
     }
 }

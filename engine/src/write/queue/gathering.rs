@@ -1,6 +1,6 @@
-//! Decides whether the next group waits for the callers that the last sync has answered.
+//! Decides whether the next group waits for the callers whose writes the last sync has completed.
 //!
-//! Producers with few requests in flight send again as soon as they are answered. If the next sync starts without them, they settle
+//! Producers with few requests in flight send again as soon as their writes complete. If the next sync starts without them, they settle
 //! into two groups that take turns, and each request waits for two syncs. So the next group waits for as many commands as were
 //! outstanding, for about the duration of the last group. Callers that do not return in that time make the wait back off.
 

@@ -44,7 +44,7 @@ pub(super) struct Contents {
     /// What the group adds to each bucket.
     added: Vec<(BucketId, UsageRow)>,
     /// Whether it has rows of the cleaner or of a key index build, which contain records.
-    has_table_rows: bool,
+    has_compaction_rows: bool,
     /// Whether it is the first to write to a bucket.
     pub(super) opens_bucket: bool,
 }
@@ -84,7 +84,7 @@ impl Writer<'_> {
             ),
             false => Placement::default(),
         };
-        self.contents.has_table_rows =
+        self.contents.has_compaction_rows =
             commands.iter().any(|command| matches!(command.op, Op::Rows(_) | Op::Truncate(_)));
     }
 
@@ -133,11 +133,11 @@ impl Writer<'_> {
         has_relaxed: bool,
         written: impl FnOnce(),
     ) -> Result<Route> {
-        let Contents { frames, added, has_table_rows, opens_bucket } =
+        let Contents { frames, added, has_compaction_rows, opens_bucket } =
             std::mem::take(&mut self.contents);
         let mut changes = std::mem::take(&mut self.bookkeeping);
         // The last frame keeps a copy of the rows, with the records of other buckets in them.
-        let is_mixed = has_table_rows || added.len() > 1;
+        let is_mixed = has_compaction_rows || added.len() > 1;
         for (id, mut added) in added {
             added.has_residue = is_mixed && frames.last().is_some_and(|frame| frame.bucket == id);
             let row = self.core.buckets.lock().change_usage(id, |usage| usage.add(&added));

@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use rocksdb::WriteBatch;
 
 use super::{Writer, delete_range};
+use crate::encoding::compaction::row::KeyRows;
 use crate::encoding::keys::{self, Tag};
 use crate::encoding::rows::{self, PurgedRow, SparseRow, Truncated};
-use crate::encoding::table::row::KeyRows;
 use crate::error::Result;
 use crate::ids::{Index, Offset, PartitionId, Term};
 use crate::state::command::{Home, SparseCut};
@@ -70,19 +70,21 @@ impl Writer<'_> {
         Ok(())
     }
 
-    /// Drops the segments and sparse rows behind a purge, but not those below `settled`. The last segment stays unless `all` entries
+    /// Drops the segments and sparse rows behind a purge, but not those below `compacted_end`. The last segment stays unless `all` entries
     /// go: its bucket may get more of them.
     pub(super) fn purge(
         &self,
         partition: &Partition,
         row: &PurgedRow,
         all: bool,
-        settled: Offset,
+        compacted_end: Offset,
         batch: &mut WriteBatch,
     ) {
         self.put_purged(partition.id, row, batch);
-        let (start, end) =
-            (keys::sparse(partition.id, settled), keys::sparse(partition.id, row.next_offset));
+        let (start, end) = (
+            keys::sparse(partition.id, compacted_end),
+            keys::sparse(partition.id, row.next_offset),
+        );
         delete_range(batch, self.meta(), &start, &end);
         let mut segments = partition.segments.lock();
         let begun = segments
@@ -114,12 +116,12 @@ impl Writer<'_> {
         }
     }
 
-    /// Takes rows of the sparse index away, and puts the one behind the settled part back.
+    /// Takes rows of the sparse index away, and puts the one behind the compacted part back.
     pub(super) fn cut_sparse(
         &self,
         id: PartitionId,
         cut: &SparseCut,
-        settled: Option<&SparseRow>,
+        behind_compacted: Option<&SparseRow>,
         batch: &mut WriteBatch,
     ) {
         match cut {
@@ -133,7 +135,7 @@ impl Writer<'_> {
                 delete_range(batch, self.meta(), &start, &end);
             }
         }
-        if let Some(row) = settled {
+        if let Some(row) = behind_compacted {
             batch.put_cf(self.meta(), keys::sparse(id, row.offset), rows::sparse(row));
         }
     }
@@ -170,7 +172,7 @@ impl Writer<'_> {
         }
         let aborted = partition.state.lock().truncate_aborted(partition.id, Offset(0));
         self.change_rows(aborted.as_slice(), batch);
-        if partition.state.lock().has_table() {
+        if partition.state.lock().has_compaction_state() {
             let (start, end) = keys::all_areas(partition.id);
             delete_range(batch, self.home(Home::Keys), &start, &end);
             delete_range(batch, self.home(Home::Compacted), &start, &end);
@@ -182,7 +184,7 @@ impl Writer<'_> {
             Tag::Checkpoint,
             Tag::Purged,
             Tag::LogStart,
-            Tag::Table,
+            Tag::Compaction,
             Tag::Truncated,
             Tag::End,
             Tag::Faults,

@@ -75,8 +75,8 @@ fn step(replica: &mut Replica, random: &mut Random) {
         }
         97 => replica.last_batches.retain(|id, _| *id != producer_id),
         _ => {
-            if let Some(settled) = log.settled() {
-                log.purge(settled.upto).unwrap();
+            if let Some(compacted) = log.settled() {
+                log.purge(compacted.upto).unwrap();
             }
             drop_dead(&replica.engine);
         }
@@ -101,13 +101,13 @@ fn values<'a>(records: impl IntoIterator<Item = &'a Read>) -> BTreeMap<u8, i64> 
 
 fn check_consumers(replica: &Replica) {
     let expected = visible(replica, replica.stable());
-    let settled = replica.log().aborted_floor().0;
+    let compacted_end = replica.log().aborted_floor().0;
     for bytes in [300, 1 << 20] {
         let found = replica.consume(bytes);
         assert!(found.iter().all(|record| expected.contains(&record)), "an aborted record");
         assert_eq!(values(&found), values(expected.iter().copied()));
-        let uncleaned = expected.iter().filter(|record| record.offset >= settled).count();
-        assert_eq!(found.iter().filter(|record| record.offset >= settled).count(), uncleaned);
+        let uncleaned = expected.iter().filter(|record| record.offset >= compacted_end).count();
+        assert_eq!(found.iter().filter(|record| record.offset >= compacted_end).count(), uncleaned);
     }
 }
 
@@ -137,11 +137,11 @@ fn check_lookups(replica: &Replica) {
 fn check_markers(replica: &Replica) -> BTreeSet<Offset> {
     let (mut data, markers) = (replica.batches(), replica.markers());
     data.retain(|batch| !header(batch).is_control());
-    let (start, settled) = (replica.log_start().0, replica.log().aborted_floor().0);
+    let (start, compacted_end) = (replica.log_start().0, replica.log().aborted_floor().0);
     let mut needed = BTreeSet::new();
     for record in records_of(&data).into_iter().filter(|record| record.offset >= start) {
         let written = replica.written.iter().find(|at| at.record == record).unwrap();
-        assert!(written.is_visible || record.offset >= settled, "{record:?} was compacted");
+        assert!(written.is_visible || record.offset >= compacted_end, "{record:?} was compacted");
         needed.extend(written.marker);
     }
     assert!(needed.iter().all(|marker| markers.contains(marker)), "{needed:?} of {markers:?}");

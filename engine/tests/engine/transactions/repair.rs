@@ -52,20 +52,20 @@ fn fill(engine: &Engine) -> Vec<Aborted> {
     rows
 }
 
-fn tables(dir: &Path) -> BTreeSet<PathBuf> {
+fn sst_files(dir: &Path) -> BTreeSet<PathBuf> {
     let paths = fs::read_dir(dir.join("store")).unwrap().map(|file| file.unwrap().path());
     paths.filter(|path| path.extension().is_some_and(|extension| extension == "sst")).collect()
 }
 
 /// Adds rows, flushes, and returns the new SST files.
 fn flush_rows(engine: &Engine, dir: &Path, rows: &[Aborted]) -> Vec<PathBuf> {
-    let before = tables(dir);
+    let before = sst_files(dir);
     for row in rows {
         log(engine, 1).add_aborted(*row).unwrap();
     }
     engine.set_node_value("barrier", b"").unwrap();
     engine.flush().unwrap();
-    tables(dir).difference(&before).cloned().collect()
+    sst_files(dir).difference(&before).cloned().collect()
 }
 
 fn rows_after_repair(dir: &Path) -> Vec<Aborted> {

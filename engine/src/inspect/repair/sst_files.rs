@@ -28,7 +28,7 @@ const UNDERIVED: [Tag; 8] = [
     Tag::Checkpoint,
     Tag::Purged,
     Tag::LogStart,
-    Tag::Table,
+    Tag::Compaction,
 ];
 
 /// Replaces the damaged shared files as far as possible, and sets the others aside. Returns whether there were any.
@@ -51,40 +51,43 @@ fn remove_damaged(dir: &Path, reads_entries: bool, damage: &mut Damage) -> Resul
         opened => opened?.0,
     };
     let mut damaged = Vec::new();
-    for table in db.raw().live_files().map_err(failed("listing SST files"))? {
-        let path = format::table(dir, &table);
-        match check(&path, &table, reads_entries) {
-            Err(error) if is_file_damage(&error) => damaged.push((table, path, error)),
+    for sst_file in db.raw().live_files().map_err(failed("listing SST files"))? {
+        let path = format::sst_path(dir, &sst_file);
+        match check(&path, &sst_file, reads_entries) {
+            Err(error) if is_file_damage(&error) => damaged.push((sst_file, path, error)),
             checked => checked.map_err(unusable(dir, &path))?,
         }
     }
     // An outdated MANIFEST lists the inputs of a compaction instead of its output.
     let is_outdated = damaged.iter().any(|(_, path, _)| !path.exists())
-        && !preflight::unlisted_tables(dir, &db)?.is_empty();
+        && !preflight::unlisted_ssts(dir, &db)?.is_empty();
     if damaged.is_empty() || is_outdated || db.raw().cf_handle(META).is_none() {
         return Ok(false);
     }
-    if damaged.iter().any(|(table, ..)| [META, "default"].contains(&&*table.column_family_name)) {
+    if damaged
+        .iter()
+        .any(|(sst_file, ..)| [META, "default"].contains(&&*sst_file.column_family_name))
+    {
         damage.salvaged = UNDERIVED.into_iter().flat_map(|tag| salvage(&db, tag)).collect();
     }
     drop(db);
     let store = format::store(dir);
     let mut manifest = Manifest::read(&store).map_err(unusable(dir, &store))?;
     lost::keep(dir, &manifest.path)?;
-    for (table, path, error) in &damaged {
-        let family = &table.column_family_name;
+    for (sst_file, path, error) in &damaged {
+        let family = &sst_file.column_family_name;
         damage.reasons.push(format!("{} of {family}: {error}", path.display()));
         damage.lacks_meta |= family == META;
         damage.lacks_node_values |= family == "default";
-        damage.lacks_file |= check(path, table, false).is_err();
-        if shared::is_recoverable(table) {
+        damage.lacks_file |= check(path, sst_file, false).is_err();
+        if shared::is_recoverable(sst_file) {
             let (first, last) =
-                (table.start_key.as_deref().unwrap_or_default(), table.end_key.as_deref());
+                (sst_file.start_key.as_deref().unwrap_or_default(), sst_file.end_key.as_deref());
             lost_rows::add(dir, &[LostRows::new(family, first, last.unwrap_or(&[u8::MAX; 16]))])?;
         } else if let bucket @ Some(_) = BucketId::from_family(family) {
-            damage.tables.insert(table.name.trim_start_matches('/').to_owned(), bucket);
+            damage.sst_files.insert(sst_file.name.trim_start_matches('/').to_owned(), bucket);
         }
-        manifest.remove_table(table).map_err(unusable(dir, path))?;
+        manifest.remove_sst(sst_file).map_err(unusable(dir, path))?;
     }
     damage.save(dir)?;
     for (_, path, _) in damaged.iter().filter(|(_, path, _)| path.exists()) {
@@ -95,11 +98,11 @@ fn remove_damaged(dir: &Path, reads_entries: bool, damage: &mut Damage) -> Resul
     Ok(true)
 }
 
-fn check(path: &Path, table: &LiveFile, reads_entries: bool) -> io::Result<()> {
-    let is_bucket = BucketId::from_family(&table.column_family_name).is_some();
-    let mut file = sst::Reader::open(path, table.size as u64)?;
+fn check(path: &Path, sst_file: &LiveFile, reads_entries: bool) -> io::Result<()> {
+    let is_bucket = BucketId::from_family(&sst_file.column_family_name).is_some();
+    let mut file = sst::Reader::open(path, sst_file.size as u64)?;
     let layout = file.layout(is_bucket)?;
-    if (reads_entries || !is_bucket) && table.column_family_name != COMPACTED {
+    if (reads_entries || !is_bucket) && sst_file.column_family_name != COMPACTED {
         for block in layout.blocks {
             sst::verify(file.read(block.extent)?, block.extent.start, layout.salt)?;
         }

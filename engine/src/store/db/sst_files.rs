@@ -1,6 +1,6 @@
-//! Table files: counting them, checking that they exist, and bounding how many are open.
+//! SST files: counting them, checking that they exist, and bounding how many are open.
 //!
-//! Not here: the numbers of the budget (`descriptors.rs`), merging tables (`merge.rs`).
+//! Not here: the numbers of the budget (`descriptors.rs`), merging SST files (`merge.rs`).
 
 use std::fs;
 use std::path::Path;
@@ -13,24 +13,24 @@ use crate::encoding::keys::BucketId;
 use crate::error::{Error, Result};
 use crate::platform::handles::shown;
 use crate::store::descriptors::{Budget, open_files_limit};
-use crate::store::room::Room;
+use crate::store::semaphore::Semaphore;
 
-/// The tables that one read may hold open.
+/// The SST files that one read may hold open.
 #[derive(Debug)]
 pub(crate) struct Reserved<'db> {
-    reading: &'db Room,
-    tables: usize,
+    reading: &'db Semaphore,
+    sst_files: usize,
 }
 
 impl Drop for Reserved<'_> {
     fn drop(&mut self) {
-        self.reading.give_back(self.tables);
+        self.reading.give_back(self.sst_files);
     }
 }
 
 impl Db {
-    /// The number of a bucket's table files.
-    pub(crate) fn bucket_tables(&self, id: BucketId) -> usize {
+    /// The number of a bucket's SST files.
+    pub(crate) fn bucket_ssts(&self, id: BucketId) -> usize {
         let count = |family| self.property(&family, Property::Level0Files);
         usize::try_from(self.bucket(id).map_or(0, count)).unwrap_or(usize::MAX)
     }
@@ -38,7 +38,7 @@ impl Db {
     /// Whether nothing was ever written to a bucket.
     pub(crate) fn is_bucket_empty(&self, id: BucketId) -> bool {
         self.bucket(id).is_some_and(|family| !self.is_unflushed(&family))
-            && self.bucket_tables(id) == 0
+            && self.bucket_ssts(id) == 0
             && self.payloads.size(id).is_none()
     }
 
@@ -47,22 +47,22 @@ impl Db {
         if self.bucket(id).is_none_or(|family| self.is_unflushed(&family)) {
             return Ok(None);
         }
-        let (name, tables) =
+        let (name, sst_files) =
             (id.family(), self.inner.live_files().map_err(failed("listing SST files"))?);
         Ok(Some(
-            tables
+            sst_files
                 .iter()
-                .filter(|table| table.column_family_name == name)
-                .map(|table| table.num_entries)
+                .filter(|sst_file| sst_file.column_family_name == name)
+                .map(|sst_file| sst_file.num_entries)
                 .sum(),
         ))
     }
 
     /// Waits until the budget allows an iterator over a bucket. A thread holds one reservation at a time.
-    pub(crate) fn reserve_tables(&self, id: BucketId) -> Result<Reserved<'_>> {
-        let tables = self.bucket_tables(id) + usize::from(self.payloads.size(id).is_some());
-        self.reading.take(tables)?;
-        Ok(Reserved { reading: &self.reading, tables })
+    pub(crate) fn reserve_ssts(&self, id: BucketId) -> Result<Reserved<'_>> {
+        let sst_files = self.bucket_ssts(id) + usize::from(self.payloads.size(id).is_some());
+        self.reading.take(sst_files)?;
+        Ok(Reserved { reading: &self.reading, sst_files })
     }
 
     /// See [`crate::Engine::descriptors`].
@@ -71,9 +71,9 @@ impl Db {
     }
 }
 
-/// Refuses a store with a missing or truncated table. RocksDB notices that only in the few tables that it opens at the start.
+/// Refuses a store with a missing or truncated SST file. RocksDB notices that only in the few files that it opens at the start.
 pub(super) fn check_present(dir: &Path, manifest: &Manifest) -> Result<()> {
-    for (path, bytes) in manifest.table_files() {
+    for (path, bytes) in manifest.sst_sizes() {
         let problem = match fs::metadata(&path) {
             Ok(found) if found.len() >= bytes => continue,
             Ok(found) => format!("has {} bytes, expected {bytes}", found.len()),

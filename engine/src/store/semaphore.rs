@@ -8,9 +8,9 @@ use jangbu_panics::sync::{Condvar, Mutex};
 use crate::error::{Error, Result};
 use crate::metrics::histogram::nanos;
 
-/// The bound on what is accepted and not yet durable. Taking room needs no lock unless it has to wait.
+/// The bound on what is accepted and not yet durable. Taking from it needs no lock unless it has to wait.
 #[derive(Debug)]
-pub(crate) struct Room {
+pub(crate) struct Semaphore {
     taken: AtomicUsize,
     is_closed: AtomicBool,
     /// Held from a waiter's check until it sleeps, so that it misses no change.
@@ -20,8 +20,8 @@ pub(crate) struct Room {
     waited_nanos: AtomicU64,
 }
 
-impl Room {
-    /// Room for `bytes_max`.
+impl Semaphore {
+    /// A budget of `bytes_max`.
     pub(crate) fn new(bytes_max: usize) -> Self {
         Self {
             taken: AtomicUsize::new(0),
@@ -33,7 +33,7 @@ impl Room {
         }
     }
 
-    /// Takes room for `bytes`, waiting while the bound is reached.
+    /// Takes `bytes` from the budget, waiting while the bound is reached.
     pub(crate) fn take(&self, bytes: usize) -> Result<()> {
         if self.try_take(bytes)? {
             return Ok(());
@@ -46,7 +46,7 @@ impl Room {
         Ok(())
     }
 
-    /// Takes room for `bytes` unless the bound is reached.
+    /// Takes `bytes` from the budget unless the bound is reached.
     fn try_take(&self, bytes: usize) -> Result<bool> {
         if self.is_closed.load(Ordering::Acquire) {
             return Err(Error::Closed);
@@ -55,7 +55,7 @@ impl Room {
         Ok(self.taken.try_update(Ordering::AcqRel, Ordering::Acquire, more).is_ok())
     }
 
-    /// Takes room for `bytes` even beyond the bound, which holds back the callers of [`Room::take`].
+    /// Takes `bytes` even beyond the bound, which holds back the callers of [`Semaphore::take`].
     pub(crate) fn take_now(&self, bytes: usize) {
         self.taken.fetch_add(bytes, Ordering::AcqRel);
     }
@@ -94,7 +94,7 @@ impl Room {
         self.bytes_max.store(bytes_max, Ordering::Relaxed);
     }
 
-    /// Time that callers of [`Room::take`] have waited, in nanoseconds.
+    /// Time that callers of [`Semaphore::take`] have waited, in nanoseconds.
     pub(crate) fn waited_nanos(&self) -> u64 {
         self.waited_nanos.load(Ordering::Relaxed)
     }

@@ -1,4 +1,4 @@
-//! Batches of another replica's settled part, taken in beside what the log has.
+//! Batches of another replica's compacted part, taken in beside what the log has.
 //!
 //! They lie in the area behind the log's own, where nothing reads them, until the log begins anew with them. Until then the
 //! log keeps what it has: this replica may be one of those by which a record is acknowledged.
@@ -7,7 +7,7 @@
 
 use bytes::Bytes;
 
-use super::settled;
+use super::compacted_part;
 use crate::encoding::batch::Header;
 use crate::encoding::keys::Area;
 use crate::encoding::offset_sum::OffsetSum;
@@ -16,12 +16,12 @@ use crate::ids::{Offset, Term};
 use crate::log::PartitionLog;
 use crate::state::command::{Home, Op, RowChange};
 use crate::state::completion::Done;
-use crate::state::{Change, clear_area, put_table};
+use crate::state::{Change, clear_area, put_compaction};
 
 impl PartitionLog {
-    /// Takes batches of another replica's settled part, beside what the log has: `begin` forgets what was staged before,
+    /// Takes batches of another replica's compacted part, beside what the log has: `begin` forgets what was staged before,
     /// `complete` says that what is staged now is everything below that offset. A [`PartitionLog::reset`] to exactly that
-    /// offset then begins with them as its settled part. Each as [`PartitionLog::settled_batches`] gave it.
+    /// offset then begins with them as its compacted part. Each as [`PartitionLog::settled_batches`] gave it.
     /// `done` once durable. May block while a step of cleaning is under way.
     ///
     /// # Errors
@@ -36,7 +36,7 @@ impl PartitionLog {
         let _maintaining = self.partition.maintaining.lock();
         let latest = self.handle.core.read()?.raw().latest_sequence_number();
         let mut state = self.partition.live()?;
-        state.begin_table(latest);
+        state.begin_compaction_state(latest);
         let area = state.area(self.id());
         drop(state);
         let staged = Area { number: area.number.wrapping_add(1), ..area };
@@ -51,20 +51,20 @@ impl PartitionLog {
         }
         let bytes = rows.iter().map(RowChange::bytes).sum();
         self.handle.core.submit(&self.partition, bytes, Some(done), |state| {
-            if !begin && !state.table.staging {
+            if !begin && !state.compaction.staging {
                 return Err(self.refused("no transfer is in progress"));
             }
-            let table = &mut state.table;
+            let compaction = &mut state.compaction;
             if begin {
-                (table.staged_bytes, table.staged_max_timestamp) = (0, -1);
-                table.staged_offset_sum = OffsetSum::default();
+                (compaction.staged_bytes, compaction.staged_max_timestamp) = (0, -1);
+                compaction.staged_offset_sum = OffsetSum::default();
             }
-            table.staged_offset_sum.add(sum);
-            table.staged_bytes += added;
-            table.staged_max_timestamp = table.staged_max_timestamp.max(max_timestamp);
-            table.staging = true;
-            table.staged = complete.unwrap_or(Offset(-1));
-            rows.push(put_table(self.id(), table));
+            compaction.staged_offset_sum.add(sum);
+            compaction.staged_bytes += added;
+            compaction.staged_max_timestamp = compaction.staged_max_timestamp.max(max_timestamp);
+            compaction.staging = true;
+            compaction.staged = complete.unwrap_or(Offset(-1));
+            rows.push(put_compaction(self.id(), compaction));
             let seq = state.next_seq();
             Ok(Some(Change { op: Op::Rows(rows), seq, cached: 0, freed: 0 }))
         })
@@ -88,8 +88,8 @@ impl PartitionLog {
         if complete.is_some_and(|complete| last >= complete.0) {
             return Err(self.refused("a batch extends past the end offset"));
         }
-        let key = area.settled(Offset(last));
-        let value = settled::value(self.id(), &header, Term(term), batch);
+        let key = area.compacted_key(Offset(last));
+        let value = compacted_part::value(self.id(), &header, Term(term), batch);
         Ok((header, RowChange::Put { home: Home::Compacted, key, value }))
     }
 
@@ -101,7 +101,7 @@ impl PartitionLog {
     /// Up to which offset everything is staged, if it is.
     #[must_use]
     pub fn staged(&self) -> Option<Offset> {
-        let staged = self.partition.state.lock().table.staged;
+        let staged = self.partition.state.lock().compaction.staged;
         (staged >= Offset(0)).then_some(staged)
     }
 }

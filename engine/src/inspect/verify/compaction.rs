@@ -1,6 +1,6 @@
-//! Checks what logs are as tables: settled batches, and that the key index and the log say the same.
+//! Checks the compacted batches, and that the key index and the log say the same.
 //!
-//! Every record that is looked at must have its row, but for settled ones that are marked as superseded; and of the rows that
+//! Every record that is looked at must have its row, but for compacted ones that are marked as superseded; and of the rows that
 //! count there must be no more than such records. The others are of records that cleaning took away.
 
 use std::collections::HashMap;
@@ -9,18 +9,18 @@ use rocksdb::{IteratorMode, ReadOptions};
 
 use super::{Rows, Verify, row_name};
 use crate::encoding::batch::Header;
+use crate::encoding::compaction::row::{self, KeyRows, Mark, Part, RowKey, RowValue};
 use crate::encoding::entry::EntryKind;
 use crate::encoding::keys::{self, Area};
 use crate::encoding::offset_sum::OffsetSum;
 use crate::encoding::record::{self, Head, RECORD_HEADER_BYTES};
-use crate::encoding::rows::{TableRow, decode_offset};
-use crate::encoding::table::row::{self, KeyRows, Mark, Part, RowKey, RowValue};
+use crate::encoding::rows::{CompactionRow, decode_offset};
 use crate::ids::{Index, Offset, PartitionId};
 
-/// Bytes of a row's value that name a Raft entry, which a settled batch has no more.
+/// Bytes of a row's value that name a Raft entry, which a compacted batch has no more.
 const INDEX_AT: std::ops::Range<usize> = 2..10;
 
-/// The end of the settled batches that were seen of a partition, and their bytes.
+/// The end of the compacted batches that were seen of a partition, and their bytes.
 #[derive(Debug, Default, Clone, Copy)]
 pub(super) struct Seen {
     end: i64,
@@ -41,49 +41,49 @@ struct Key {
 
 impl Key {
     /// Whether there must be a record, without a mark that it is superseded, for the next row.
-    fn counts(&mut self, at: &RowKey<'_>, table: &TableRow) -> bool {
+    fn counts(&mut self, at: &RowKey<'_>, compaction: &CompactionRow) -> bool {
         if at.rows != self.rows {
             *self = Self { rows: at.rows.to_vec(), ..Self::default() };
         }
-        let is_newest = self.newest.is_none() && at.offset < table.bound();
+        let is_newest = self.newest.is_none() && at.offset < compaction.bound();
         if is_newest {
             self.newest = Some(at.offset);
         }
-        let is_first = !self.is_passed && at.offset < table.passed();
+        let is_first = !self.is_passed && at.offset < compaction.passed();
         self.is_passed |= is_first;
-        // What was settled before is marked only once the record is settled that supersedes it.
-        let is_pending = self.newest.is_some_and(|newest| newest >= table.settled);
-        at.offset >= table.settled || is_newest || (is_first && is_pending)
+        // What was compacted before is marked only once the record is compacted that supersedes it.
+        let is_pending = self.newest.is_some_and(|newest| newest >= compaction.compacted_end);
+        at.offset >= compaction.compacted_end || is_newest || (is_first && is_pending)
     }
 }
 
 impl Rows {
     fn area(&self, id: PartitionId) -> Area {
-        Area { id, number: self.table.area }
+        Area { id, number: self.compaction.area }
     }
 
     /// Whether the record at `offset` must have a row.
     pub(super) fn has_row(&self, offset: Offset) -> bool {
-        let entered = offset < self.table.built_to || offset >= self.table.index_from;
-        self.table.keyed && entered && offset >= self.log_start
+        let entered = offset < self.compaction.built_to || offset >= self.compaction.index_from;
+        self.compaction.keyed && entered && offset >= self.log_start
     }
 }
 
 impl<P: FnMut(u64, u64)> Verify<'_, P> {
-    /// Checks the rows of a batch that is not settled.
+    /// Checks the rows of a batch that is not compacted.
     pub(super) fn keys_of_entry(&mut self, id: PartitionId, head: &Head, payload: &[u8]) {
         let Some(rows) = self.rows.get(&id) else { return };
         let is_batch = head.kind == EntryKind::Batch;
         if is_batch
-            && rows.table.keyed
-            && head.base_offset >= rows.table.settled
+            && rows.compaction.keyed
+            && head.base_offset >= rows.compaction.compacted_end
             && !self.is_unindexed(id, head, payload)
         {
             self.keys_of(id, head, payload, None);
         }
     }
 
-    /// Checks the rows of a batch, of which some records are `superseded` if it is settled.
+    /// Checks the rows of a batch, of which some records are `superseded` if it is compacted.
     fn keys_of(
         &mut self,
         id: PartitionId,
@@ -116,15 +116,19 @@ impl<P: FnMut(u64, u64)> Verify<'_, P> {
     }
 
     /// What is wrong with the row of a record.
-    fn row_problem(&self, (key, value): (&[u8], &[u8]), settled: bool) -> Option<&'static str> {
+    fn row_problem(
+        &self,
+        (key, value): (&[u8], &[u8]),
+        is_compacted: bool,
+    ) -> Option<&'static str> {
         match self.store.db.key_index_row(key) {
             Ok(Some(mut stored)) => {
-                if settled && let Some(place) = stored.get_mut(INDEX_AT) {
+                if is_compacted && let Some(place) = stored.get_mut(INDEX_AT) {
                     place.copy_from_slice(&value[INDEX_AT]);
                 }
                 (stored != value).then_some("the key index row does not match the record")
             }
-            Ok(None) if settled => {
+            Ok(None) if is_compacted => {
                 Some("the record has neither a key index row nor a compaction marker")
             }
             Ok(None) => Some("the record has no row in the key index"),
@@ -132,7 +136,7 @@ impl<P: FnMut(u64, u64)> Verify<'_, P> {
         }
     }
 
-    /// The records of a settled batch that are marked as superseded, in order. Marks that do not decode are told with the rows.
+    /// The records of a compacted batch that are marked as superseded, in order. Marks that do not decode are told with the rows.
     fn superseded(&self, area: Area, head: &Head) -> Vec<Offset> {
         let (start, _) = row::marks_from(area, head.base_offset);
         let mut marks = self.store.db.key_rows(row::mark_key(area, head.next_offset()));
@@ -147,8 +151,8 @@ impl<P: FnMut(u64, u64)> Verify<'_, P> {
         found
     }
 
-    /// Checks all settled batches.
-    pub(super) fn settled(&mut self) {
+    /// Checks all compacted batches.
+    pub(super) fn compacted(&mut self) {
         let family = self.store.db.compacted();
         let mut options = ReadOptions::default();
         options.set_verify_checksums(true);
@@ -159,7 +163,7 @@ impl<P: FnMut(u64, u64)> Verify<'_, P> {
             match item {
                 Ok((key, value)) => {
                     self.report.settled += 1;
-                    if let Err(what) = self.settled_batch(&key, &value, &mut seen) {
+                    if let Err(what) = self.compacted_batch(&key, &value, &mut seen) {
                         self.report.add(row_name("compacted", &key), what);
                     }
                 }
@@ -169,13 +173,13 @@ impl<P: FnMut(u64, u64)> Verify<'_, P> {
         let mut problems = Vec::new();
         for (id, rows) in self.rows.iter().filter(|(_, rows)| rows.exists) {
             let Seen { bytes, offset_sum, .. } = seen.get(id).copied().unwrap_or_default();
-            if bytes != rows.table.bytes {
+            if bytes != rows.compaction.bytes {
                 let what = format!(
                     "found {bytes} bytes of compacted batches, but the metadata says {}",
-                    rows.table.bytes
+                    rows.compaction.bytes
                 );
                 problems.push((format!("partition {id}"), what));
-            } else if offset_sum.contradicts(rows.table.offset_sum) {
+            } else if offset_sum.contradicts(rows.compaction.offset_sum) {
                 let what = "the offsets of its compacted batches do not match the metadata";
                 problems.push((format!("partition {id}"), what.to_owned()));
             }
@@ -183,17 +187,17 @@ impl<P: FnMut(u64, u64)> Verify<'_, P> {
         self.add_all(problems);
     }
 
-    fn settled_batch(
+    fn compacted_batch(
         &mut self,
         key: &[u8],
         value: &[u8],
         seen: &mut HashMap<PartitionId, Seen>,
     ) -> Result<(), String> {
         let area = Area::of(key).ok_or("invalid compacted batch key")?;
-        let last = keys::settled_offset(key).ok_or("invalid compacted batch key")?;
+        let last = keys::compacted_offset(key).ok_or("invalid compacted batch key")?;
         let rows = self.rows.get(&area.id).filter(|rows| rows.exists);
         let rows = rows.ok_or("belongs to an unknown partition")?;
-        if rows.table.staging && area.number == rows.table.area.wrapping_add(1) {
+        if rows.compaction.staging && area.number == rows.compaction.area.wrapping_add(1) {
             return Ok(());
         }
         if area != rows.area(area.id) {
@@ -204,10 +208,10 @@ impl<P: FnMut(u64, u64)> Verify<'_, P> {
         Header::parse_stored(payload)
             .and_then(|header| header.verify_crc(payload))
             .map_err(|invalid| format!("batch: {invalid}"))?;
-        if head.next_offset() > rows.table.settled {
+        if head.next_offset() > rows.compaction.compacted_end {
             return Err(format!(
                 "extends past the end of the compacted range at offset {}",
-                rows.table.settled
+                rows.compaction.compacted_end
             ));
         }
         let seen = seen.entry(area.id).or_default();
@@ -240,7 +244,7 @@ impl<P: FnMut(u64, u64)> Verify<'_, P> {
             }
         }
         let mut problems = Vec::new();
-        for (id, rows) in self.rows.iter().filter(|(_, rows)| rows.table.keyed) {
+        for (id, rows) in self.rows.iter().filter(|(_, rows)| rows.compaction.keyed) {
             let counted = counted.get(id).copied().unwrap_or(0);
             if counted != rows.entered {
                 let what = format!("the key index has {counted} rows for {} records", rows.entered);
@@ -276,7 +280,7 @@ impl<P: FnMut(u64, u64)> Verify<'_, P> {
         let (at, _) =
             RowKey::decode(key).zip(RowValue::decode(value)).ok_or("cannot be decoded")?;
         // Others are below the log start, or entered twice while the index is being built.
-        let counts = of.counts(&at, &rows.table);
+        let counts = of.counts(&at, &rows.compaction);
         Ok((counts && rows.has_row(at.offset)).then_some(area.id))
     }
 

@@ -3,7 +3,7 @@
 //! Invariants:
 //! - What is found is the newest below the offset that was asked for, also when it has only just been appended.
 //! - A row whose record is gone meanwhile is looked at again, never given out.
-//! - Below what is settled only the newest row of a key counts, of those below the bound of the last pass: others may be of records
+//! - Below what is compacted only the newest row of a key counts, of those below the bound of the last pass: others may be of records
 //!   that have gone.
 //!
 //! Not here: what the rows are (`row.rs`).
@@ -11,11 +11,11 @@
 use std::ops::Range;
 
 use crate::encoding::batch::{HEADER_BYTES, Header};
+use crate::encoding::compaction::row::{self, RowKey, RowValue};
+use crate::encoding::compaction::{KeyIndex, KeyPage, KeyRecord, readiness};
 use crate::encoding::entry::{Entry, EntryKind, PayloadPart};
 use crate::encoding::keys::{Area, behind};
 use crate::encoding::records::{self, codec};
-use crate::encoding::table::row::{self, RowKey, RowValue};
-use crate::encoding::table::{KeyIndex, KeyPage, KeyRecord, readiness};
 use crate::error::{Error, Result};
 use crate::ids::{Index, Offset};
 use crate::log::PartitionLog;
@@ -27,14 +27,14 @@ const TRIES: usize = 100;
 /// Rows looked at for one page of keys: of those that were written since the offset that is asked for, none may be in it.
 const LOOKS_MAX: usize = 4096;
 
-/// A table as a look-up finds it.
+/// A key index as a look-up finds it.
 #[derive(Debug, Clone, Copy)]
 struct View {
     area: Area,
     epoch: u64,
     log_start: Offset,
-    settled: Offset,
-    /// Settled records may have gone for the sake of newer ones below this offset.
+    compacted_end: Offset,
+    /// Compacted records may have gone for the sake of newer ones below this offset.
     bound: Offset,
     /// What is asked for lies below it.
     below: Offset,
@@ -52,13 +52,13 @@ impl PartitionLog {
     #[must_use]
     pub fn key_index(&self) -> KeyIndex {
         let state = self.partition.state.lock();
-        readiness(&state.table, state.log_start)
+        readiness(&state.compaction, state.log_start)
     }
 
     /// Records may be gone for the sake of newer ones below this offset, which are committed: who wants the newest asks for no less.
     #[must_use]
     pub fn cleaned_until(&self) -> Offset {
-        self.partition.state.lock().table.bound()
+        self.partition.state.lock().compaction.bound()
     }
 
     /// The offset up to which RocksDB has the log, and those of the later batches that lie within `offsets`. A lookup beyond that
@@ -100,7 +100,7 @@ impl PartitionLog {
         self.in_one_view(below, |view| self.history_once(view, key, count_max, bytes_max))
     }
 
-    /// What `look` finds in a table that does not change under it; it gives `None` when it sees that it has.
+    /// What `look` finds in a key index that does not change under it; it gives `None` when it sees that it has.
     fn in_one_view<T: Default>(
         &self,
         below: Offset,
@@ -148,7 +148,7 @@ impl PartitionLog {
         let (mut found, mut bytes) = (Vec::new(), 0);
         while let Some((at, value)) = current(&db, &iterator, view)? {
             let Some(at) = RowKey::decode(at) else { return Err(self.bad_row(at)) };
-            let has_gone = is_superseded && at.offset < view.settled;
+            let has_gone = is_superseded && at.offset < view.compacted_end;
             if has_gone || at.offset < view.log_start || found.len() >= count_max {
                 break;
             }
@@ -231,7 +231,7 @@ impl PartitionLog {
                 }
                 continue;
             }
-            if at.offset < view.settled && rows == superseded {
+            if at.offset < view.compacted_end && rows == superseded {
                 iterator.seek(behind(rows));
                 continue;
             }
@@ -243,7 +243,7 @@ impl PartitionLog {
         Ok(Some(KeyPage::full(found)))
     }
 
-    /// Adds the record of a row to what was found; false when there is no room for it (`bytes` is over), or when it is
+    /// Adds the record of a row to what was found; false when there is no space for it (`bytes` is over), or when it is
     /// gone.
     fn take(
         &self,
@@ -272,22 +272,22 @@ impl PartitionLog {
         Ok(true)
     }
 
-    /// Takes a look at the table, once everything below `below` has its rows.
+    /// Takes a look at the key index, once everything below `below` has its rows.
     fn key_view(&self, below: Offset) -> Result<View> {
         self.check_open()?;
         loop {
             let state = self.partition.live()?;
-            if readiness(&state.table, state.log_start) != KeyIndex::Ready {
+            if readiness(&state.compaction, state.log_start) != KeyIndex::Ready {
                 return Err(Error::NotKeyed(self.id()));
             }
             let unwritten = state.tail.first_offset_behind(state.written_seq);
             if unwritten.is_none_or(|unwritten| below <= unwritten) {
                 return Ok(View {
                     area: state.area(self.id()),
-                    epoch: state.table_epoch,
+                    epoch: state.compaction_epoch,
                     log_start: state.log_start,
-                    settled: state.table.settled,
-                    bound: state.table.bound(),
+                    compacted_end: state.compaction.compacted_end,
+                    bound: state.compaction.bound(),
                     below: below.min(state.end),
                 });
             }
@@ -297,10 +297,10 @@ impl PartitionLog {
         }
     }
 
-    /// Whether another table has begun, or another pass of cleaning: rows that counted may be gone, and older ones be left.
+    /// Whether another key index has begun, or another pass of cleaning: rows that counted may be gone, and older ones be left.
     fn is_over(&self, view: &View) -> bool {
         let state = self.partition.state.lock();
-        (state.table_epoch, state.table.bound()) != (view.epoch, view.bound)
+        (state.compaction_epoch, state.compaction.bound()) != (view.epoch, view.bound)
     }
 
     fn bad_row(&self, key: &[u8]) -> Error {
@@ -334,14 +334,14 @@ impl PartitionLog {
         Ok(key.flatten())
     }
 
-    /// The batch that holds `offset`: of the Raft entry `index`, unless it is settled.
+    /// The batch that holds `offset`: of the Raft entry `index`, unless it is compacted.
     fn batch_of(&self, view: &View, offset: Offset, index: Index) -> Result<Option<Entry>> {
         let holds = |entry: &Entry| {
             entry.kind == EntryKind::Batch
                 && entry.base_offset <= offset
                 && offset < entry.next_offset()
         };
-        if offset < view.settled {
+        if offset < view.compacted_end {
             let found = self.settled_batches(offset, Offset(i64::MAX), 1)?;
             return Ok(found.into_iter().next().filter(holds));
         }

@@ -16,8 +16,8 @@ use rocksdb::ReadOptions;
 
 use super::maintain::Step;
 use crate::encoding::batch::{Header, Marker};
+use crate::encoding::compaction::row::{self, Part};
 use crate::encoding::keys::Area;
-use crate::encoding::table::row::{self, Part};
 use crate::error::{Error, Result};
 use crate::ids::{Index, Offset};
 use crate::log::PartitionLog;

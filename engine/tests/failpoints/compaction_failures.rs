@@ -187,17 +187,17 @@ fn entering_old_records_may_end_anywhere() {
 }
 
 #[test]
-fn taking_in_what_another_replica_settled_may_end_anywhere() {
+fn taking_in_what_another_replica_compacted_may_end_anywhere() {
     let scenario = FailScenario::setup();
     let other = tempfile::tempdir().unwrap();
     let leader = open(other.path(), small());
     engine_ready(&leader);
     let leader = log(&leader, 1);
     while !leader.clean(&rules(0)).unwrap().is_finished {}
-    let settled = leader.settled().unwrap();
-    let batches = leader.settled_batches(Offset(0), settled.next_offset, usize::MAX).unwrap();
+    let compacted = leader.settled().unwrap();
+    let batches = leader.settled_batches(Offset(0), compacted.next_offset, usize::MAX).unwrap();
     let batches: Vec<_> = batches.into_iter().map(|batch| batch.payload).collect();
-    let complete = Some(settled.next_offset);
+    let complete = Some(compacted.next_offset);
     let stage =
         |log: &PartitionLog| durable(|done| log.stage(true, batches.clone(), complete, done));
     for point in &POINTS[..4] {
@@ -211,24 +211,24 @@ fn taking_in_what_another_replica_settled_may_end_anywhere() {
             engine.close().unwrap();
             let engine = cut_off(dir.path(), point, |log| {
                 if staged {
-                    durable(|done| log.reset(settled.upto, settled.next_offset, done))
+                    durable(|done| log.reset(compacted.upto, compacted.next_offset, done))
                 } else {
                     stage(log)
                 }
             });
             let first = log(&engine, 1);
-            while !first.build_key_index(settled.next_offset, 700).unwrap() {}
+            while !first.build_key_index(compacted.next_offset, 700).unwrap() {}
             check(&first);
             stage(&first).unwrap();
-            durable(|done| first.reset(settled.upto, settled.next_offset, done)).unwrap();
-            while !first.build_key_index(settled.next_offset, 700).unwrap() {}
+            durable(|done| first.reset(compacted.upto, compacted.next_offset, done)).unwrap();
+            while !first.build_key_index(compacted.next_offset, 700).unwrap() {}
             finish(&first);
         }
     }
     scenario.teardown();
 }
 
-/// Does a step of cleaning, in the middle of which another replica begins to stage what it has settled.
+/// Does a step of cleaning, in the middle of which another replica begins to stage what it has compacted.
 fn clean_and_stage(log: &PartitionLog, point: &str, upto: Offset) {
     let (staging, stagings) = mpsc::channel();
     let other = Mutex::new(Some(log.clone()));
@@ -262,14 +262,14 @@ fn a_step_of_cleaning_and_what_another_replica_stages_do_not_undo_each_other() {
         let engine = open(dir.path(), small());
         engine_ready(&engine);
         clean_and_stage(&log(&engine, 1), point, Offset(40));
-        let settled = log(&engine, 1).settled();
-        assert!(settled.is_some(), "the step has settled something");
+        let compacted = log(&engine, 1).settled();
+        assert!(compacted.is_some(), "the step has compacted something");
         engine.close().unwrap();
         let report = Store::open(dir.path()).unwrap().verify(|_, _| ()).unwrap();
         assert_eq!(report.problems, [], "{point}");
         let engine = open(dir.path(), small());
         let found = (log(&engine, 1).settled(), log(&engine, 1).staged());
-        assert_eq!(found, (settled, Some(Offset(40))), "{point}");
+        assert_eq!(found, (compacted, Some(Offset(40))), "{point}");
         finish(&log(&engine, 1));
     }
     scenario.teardown();

@@ -10,11 +10,11 @@
 
 use std::ops::Range;
 
+use crate::encoding::compaction::row::{self, KeyRows};
+use crate::encoding::compaction::{KeyIndex, readiness};
 use crate::encoding::entry::Entry;
 use crate::encoding::keys::Area;
 use crate::encoding::rows;
-use crate::encoding::table::row::{self, KeyRows};
-use crate::encoding::table::{KeyIndex, readiness};
 use crate::error::{Error, Result};
 use crate::ids::{Index, Offset};
 use crate::log::aborted::transactional_data;
@@ -27,16 +27,16 @@ use crate::store::db::Db;
 /// A step ends once its rows take this many times the bytes it may read. Compressed batches can expand far more.
 const EXPANSION_MAX: usize = 4;
 
-/// What a step relies on. It changes with a truncation and when another table begins.
+/// What a step relies on. It changes with a truncation and when another compaction state begins.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Basis {
-    table_epoch: u64,
+    compaction_epoch: u64,
     truncated_seq: u64,
 }
 
 impl Basis {
     fn of(state: &State) -> Self {
-        Self { table_epoch: state.table_epoch, truncated_seq: state.truncated_seq }
+        Self { compaction_epoch: state.compaction_epoch, truncated_seq: state.truncated_seq }
     }
 }
 
@@ -49,7 +49,7 @@ impl PartitionLog {
     #[must_use]
     pub fn committed_indexed(&self, stable: Offset, transactional_end: Offset) -> Offset {
         let mut state = self.partition.state.lock();
-        if readiness(&state.table, state.log_start) != KeyIndex::Ready {
+        if readiness(&state.compaction, state.log_start) != KeyIndex::Ready {
             return state.floor().min(stable);
         }
         waiting(&mut state, stable, transactional_end).map_or(stable, |offsets| offsets.start)
@@ -68,7 +68,7 @@ impl PartitionLog {
     ) -> Result<Offset> {
         let _indexing = self.partition.indexing.lock();
         let mut state = self.partition.live()?;
-        if readiness(&state.table, state.log_start) != KeyIndex::Ready {
+        if readiness(&state.compaction, state.log_start) != KeyIndex::Ready {
             return Err(Error::NotKeyed(self.id()));
         }
         let Some(offsets) = waiting(&mut state, stable, transactional_end) else {
@@ -127,11 +127,11 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// Leaves the transactional batches at `offsets`, which the index build has met in the table of `epoch`, to
+    /// Leaves the transactional batches at `offsets`, which the index build has met in the key index of `epoch`, to
     /// [`PartitionLog::index_committed`]. Ordered before the build's next write.
     pub(crate) fn defer_to_commit(&self, epoch: u64, offsets: Range<Offset>) -> Result<()> {
         self.handle.core.submit(&self.partition, 0, None, |state| {
-            if state.table_epoch != epoch {
+            if state.compaction_epoch != epoch {
                 return Ok(None);
             }
             let Some(cursor) = state.unindexed.include(offsets) else { return Ok(None) };

@@ -47,7 +47,7 @@ enum Step {
         by_size: bool,
         part: f64,
     },
-    /// Memtables become tables, which are compacted when there are enough of them.
+    /// Memtables become SST files, which are compacted when there are enough of them.
     Flush,
     Reopen,
 }
@@ -236,9 +236,9 @@ impl Case {
                 }
             }
             Step::Purge => {
-                if let Some(settled) = self.log().settled() {
-                    self.log().purge(settled.upto).unwrap();
-                    self.model.purged = self.model.purged.max(settled.upto.index.0 + 1);
+                if let Some(compacted) = self.log().settled() {
+                    self.log().purge(compacted.upto).unwrap();
+                    self.model.purged = self.model.purged.max(compacted.upto.index.0 + 1);
                 }
             }
             Step::Reclaim => {
@@ -455,14 +455,14 @@ impl Case {
             assert_eq!(log.get(key, end).unwrap().map(plain).as_ref(), Some(*last));
             let history = log.history(key, end, 100, usize::MAX).unwrap();
             let history: Vec<_> = history.into_iter().map(plain).collect();
-            let settled = log.settled().map_or(0, |settled| settled.next_offset.0);
+            let compacted_end = log.settled().map_or(0, |compacted| compacted.next_offset.0);
             let behind: Vec<_> = read
                 .iter()
                 .rev()
-                .filter(|r| r.key == *key && r.offset >= settled)
+                .filter(|r| r.key == *key && r.offset >= compacted_end)
                 .cloned()
                 .collect();
-            assert!(history.starts_with(&behind), "all that is not settled");
+            assert!(history.starts_with(&behind), "all that is not compacted");
             assert!(history.iter().all(|r| read.contains(r)), "nothing that is gone");
         }
         self.check_past(log, read, &last.keys().copied().collect::<Vec<_>>());
@@ -507,7 +507,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: cases(), max_shrink_iters: 40, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn a_table_equals_a_map_and_a_list(steps in proptest::collection::vec(step(), 1..40), cached in any::<bool>(), thins in any::<bool>()) {
+    fn a_compacted_log_equals_a_map_and_a_list(steps in proptest::collection::vec(step(), 1..40), cached in any::<bool>(), thins in any::<bool>()) {
         let cache_bytes_max = if cached { 100_000 } else { 0 };
         let mut case = Case { thins, ..Case::new(Options { cache_bytes_max, ..small() }) };
         case.ready();

@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use crate::encoding::entry::LogId;
-use crate::encoding::rows::TableRow;
+use crate::encoding::rows::CompactionRow;
 use crate::ids::Offset;
 
 /// Whether a log can be asked for keys.
@@ -54,7 +54,7 @@ impl KeyPage {
         Self { records, next: None }
     }
 
-    /// A page with no room for more.
+    /// A page with no space for more.
     pub(crate) fn full(records: Vec<KeyRecord>) -> Self {
         let next = records.last().map(|record| record.key.clone());
         Self { records, next }
@@ -100,19 +100,19 @@ pub struct CleanStep {
 /// How clean a log is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Cleanliness {
-    /// Bytes of batches in the settled part.
+    /// Bytes of batches in the compacted part.
     pub settled_bytes: u64,
     /// Bytes of batches behind it, up to the offset that was asked for.
     pub dirty_bytes: u64,
-    /// Records of the settled part that are superseded and not yet taken away, or may go later.
+    /// Records of the compacted part that are superseded and not yet taken away, or may go later.
     pub marked: u64,
-    /// When the first tombstone or marker of the settled part may go, ms since the epoch; `i64::MAX` when there is none.
+    /// When the first tombstone or marker of the compacted part may go, ms since the epoch; `i64::MAX` when there is none.
     pub next_horizon_ms: i64,
-    /// Largest timestamp of the first batch behind the settled part, ms; -1 when there is none.
+    /// Largest timestamp of the first batch behind the compacted part, ms; -1 when there is none.
     pub oldest_dirty_ms: i64,
 }
 
-/// The settled part of a log.
+/// The compacted part of a log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Settled {
     /// The last Raft entry it stands for: everything up to it may be purged.
@@ -124,10 +124,10 @@ pub struct Settled {
 }
 
 /// Whether every record is entered.
-pub(crate) fn readiness(table: &TableRow, log_start: Offset) -> KeyIndex {
-    if !table.keyed {
+pub(crate) fn readiness(compaction: &CompactionRow, log_start: Offset) -> KeyIndex {
+    if !compaction.keyed {
         KeyIndex::Off
-    } else if table.built_to.max(log_start) >= table.index_from {
+    } else if compaction.built_to.max(log_start) >= compaction.index_from {
         KeyIndex::Ready
     } else {
         KeyIndex::Building

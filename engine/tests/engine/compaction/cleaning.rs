@@ -1,20 +1,20 @@
-//! Single cases of compaction and key lookups. The model and the property tests are in `table.rs`.
+//! Single cases of compaction and key lookups. The model and the property tests are in `compaction.rs`.
 
 use super::*;
 
-/// Sends `to` what is settled of `from`, in small pieces.
+/// Sends `to` what is compacted of `from`, in small pieces.
 fn send(from: &PartitionLog, to: &PartitionLog) -> Settled {
-    let settled = from.settled().unwrap();
+    let compacted = from.settled().unwrap();
     let (mut at, mut begin) = (Offset(0), true);
     loop {
-        let pieces = from.settled_batches(at, settled.next_offset, 1000).unwrap();
-        let complete = pieces.is_empty().then_some(settled.next_offset);
+        let pieces = from.settled_batches(at, compacted.next_offset, 1000).unwrap();
+        let complete = pieces.is_empty().then_some(compacted.next_offset);
         at = pieces.last().map_or(at, jangbu_engine::Entry::next_offset);
         let batches = pieces.into_iter().map(|batch| batch.payload).collect();
         crate::fixture::durable(|done| to.stage(begin, batches, complete, done)).unwrap();
         begin = false;
         if complete.is_some() {
-            return settled;
+            return compacted;
         }
     }
 }
@@ -55,7 +55,7 @@ fn another_replica_goes_on_with_what_it_is_given() {
         &follower.log(),
         vec![entry(0, 1, batch(&[(vec![3], Some(vec![0]))], 5, Compression::None))],
     );
-    let settled = send(&leader.log(), &follower.log());
+    let compacted = send(&leader.log(), &follower.log());
     assert_eq!(
         follower.log().state().end_offset,
         Offset(1),
@@ -65,13 +65,14 @@ fn another_replica_goes_on_with_what_it_is_given() {
     follower.engine.close().unwrap();
     let engine = open(follower_dir.path(), small());
     let other = log(&engine, 1);
-    assert_eq!(other.staged(), Some(settled.next_offset));
-    crate::fixture::durable(|done| other.reset(settled.upto, settled.next_offset, done)).unwrap();
-    while !other.build_key_index(settled.next_offset, 500).unwrap() {}
+    assert_eq!(other.staged(), Some(compacted.next_offset));
+    crate::fixture::durable(|done| other.reset(compacted.upto, compacted.next_offset, done))
+        .unwrap();
+    while !other.build_key_index(compacted.next_offset, 500).unwrap() {}
     let behind = leader
         .log()
         .entries(
-            jangbu_engine::Index(settled.upto.index.0 + 1),
+            jangbu_engine::Index(compacted.upto.index.0 + 1),
             jangbu_engine::Index(u64::MAX),
             usize::MAX,
             jangbu_engine::PayloadPart::Full,
@@ -109,16 +110,18 @@ fn records_behind_what_another_replica_has_sent_expire_in_their_time() {
     while !leader.clean(1, 1, false) {}
     let mut follower = Case::new(small());
     follower.log().set_keyed(true).unwrap();
-    let settled = send(&leader.log(), &follower.log());
-    crate::fixture::durable(|done| follower.log().reset(settled.upto, settled.next_offset, done))
-        .unwrap();
+    let compacted = send(&leader.log(), &follower.log());
+    crate::fixture::durable(|done| {
+        follower.log().reset(compacted.upto, compacted.next_offset, done)
+    })
+    .unwrap();
     while !follower.log().build_key_index(Offset(1), 500).unwrap() {}
-    let next = settled.upto.index.0 + 1;
+    let next = compacted.upto.index.0 + 1;
     for (index, timestamp) in (next..).zip([2_000_000, 3_000_000]) {
         let payload = batch(&[(vec![2], Some(vec![2]))], timestamp, Compression::None);
         append(&follower.log(), vec![entry(index, 1, payload)]);
     }
-    // One of them is settled, and says how old everything before the other one is.
+    // One of them is in the compacted part, and says how old everything before the other one is.
     while !follower.log().clean(&leader.rules(2, true)).unwrap().is_finished {}
     follower.reopen();
     let expired = |before| follower.log().start_by_time(before, Offset(3)).unwrap();
@@ -251,7 +254,7 @@ fn what_went_before_it_was_cleaned_is_not_dirty_for_ever() {
 }
 
 #[test]
-fn a_log_that_is_truncated_to_what_is_settled_knows_where_that_ends() {
+fn a_log_that_is_truncated_to_what_is_compacted_knows_where_that_ends() {
     let mut case = Case::new(small());
     case.ready();
     let batches = |keys: std::ops::Range<u8>| -> Vec<_> {
@@ -402,7 +405,7 @@ fn a_tombstone_stays_while_it_is_the_last_record_and_others_expire() {
     let offsets = |case: &Case| -> Vec<i64> {
         records_of(&read_all(&case.log(), 0, usize::MAX)).iter().map(|r| r.offset).collect()
     };
-    // Settled and dated by an earlier release.
+    // Compacted and dated by an earlier release.
     clean_keeping_all(&mut case, false);
     assert_eq!(offsets(&case), [2, 3]);
     clean_keeping_all(&mut case, true);

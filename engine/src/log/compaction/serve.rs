@@ -7,7 +7,7 @@
 
 use bytes::BytesMut;
 
-use super::settled::is_empty;
+use super::compacted_part::is_empty;
 use crate::encoding::batch::{HEADER_BYTES, is_control, set_last_offset_delta};
 use crate::encoding::entry::Entry;
 use crate::error::Result;

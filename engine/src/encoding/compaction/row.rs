@@ -145,7 +145,7 @@ impl<'a> RowKey<'a> {
 /// A row's value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct RowValue<'a> {
-    /// The Raft entry with its batch, as long as that is not settled.
+    /// The Raft entry with its batch, as long as that is not compacted.
     pub(crate) index: Index,
     pub(crate) timestamp: i64,
     is_tombstone: bool,
@@ -332,7 +332,7 @@ pub(crate) fn timestamp(header: &Header, record: &records::Record<'_>) -> i64 {
     }
 }
 
-/// What is known of a settled record that is to be looked at again.
+/// What is known of a compacted record that is to be looked at again.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Mark {
     /// A later record has its key: it goes.

@@ -1,4 +1,4 @@
-//! What the steps that change a table have in common: rows are collected, written in one batch, and count once they are
+//! What the steps that change a compaction state have in common: rows are collected, written in one batch, and count once they are
 //! durable.
 //!
 //! Invariant: readers see what a step did only once RocksDB has all of it.
@@ -7,14 +7,14 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 
+use crate::encoding::compaction::row::{self, Mark, RowKey};
 use crate::encoding::keys::Area;
-use crate::encoding::rows::TableRow;
-use crate::encoding::table::row::{self, Mark, RowKey};
+use crate::encoding::rows::CompactionRow;
 use crate::error::Result;
 use crate::ids::{Index, Offset};
 use crate::log::{self, PartitionLog};
 use crate::state::command::{Home, Op, RowChange};
-use crate::state::{Change, State, put_table};
+use crate::state::{Change, State, put_compaction};
 use crate::store::db::{DBRawIterator, Db};
 
 /// The rows that one step changes, in this order.
@@ -38,22 +38,22 @@ impl Step {
         self.rows.push(RowChange::Delete { home: Home::Keys, key: row::mark_key(area, offset) });
     }
 
-    /// Writes the rows with the table's own, and lets `publish` change the state once they are durable; how long that took.
-    /// Nothing is written when another table has begun since `epoch`; `None` then.
+    /// Writes the rows with the compaction row, and lets `publish` change the state once they are durable; how long that took.
+    /// Nothing is written when another compaction state has begun since `epoch`; `None` then.
     pub(crate) fn publish(
         mut self,
         log: &PartitionLog,
         epoch: u64,
-        table: TableRow,
-        publish: impl FnOnce(&mut State, &TableRow),
+        compaction: CompactionRow,
+        publish: impl FnOnce(&mut State, &CompactionRow),
     ) -> Result<Option<Duration>> {
         fail::fail_point!("engine-table-before");
-        self.rows.push(put_table(log.id(), &table));
+        self.rows.push(put_compaction(log.id(), &compaction));
         let bytes = self.rows.iter().map(RowChange::bytes).sum();
         let (mut written, begun) = (false, Instant::now());
         log::wait(|done| {
             log.handle.core.submit(&log.partition, bytes, Some(done), |state| {
-                if state.table_epoch != epoch {
+                if state.compaction_epoch != epoch {
                     return Ok(None);
                 }
                 written = true;
@@ -65,9 +65,9 @@ impl Step {
         let waited = begun.elapsed();
         fail::fail_point!("engine-table-written", |_| Err(crate::error::Error::Closed));
         let mut state = log.partition.live()?;
-        if written && state.table_epoch == epoch {
+        if written && state.compaction_epoch == epoch {
             state.revision += 1;
-            publish(&mut state, &table);
+            publish(&mut state, &compaction);
             return Ok(Some(waited));
         }
         Ok(None)

@@ -1,6 +1,6 @@
-//! Settling: the next entries become settled batches, without the records that later ones supersede.
+//! Compacting: the next entries become compacted batches, without the records that later ones supersede.
 //!
-//! Not here: reading ahead (`ahead.rs`), what is taken out of batches that are settled already (`sweep.rs`).
+//! Not here: reading ahead (`ahead.rs`), what is taken out of batches that are compacted already (`sweep.rs`).
 
 mod first_batch;
 
@@ -9,26 +9,26 @@ use bytes::Bytes;
 use super::ahead::Ahead;
 use super::{ROWS_MAX, View};
 use crate::encoding::batch::{self, Header};
+use crate::encoding::compaction::row::Mark;
+use crate::encoding::compaction::unpacked::{Left, Unpacked};
+use crate::encoding::compaction::{CleanRules, CleanStep};
 use crate::encoding::entry::{Entry, LogId};
 use crate::encoding::keys;
 use crate::encoding::offset_sum::OffsetSum;
 use crate::encoding::records::Record;
-use crate::encoding::rows::{self, SPARSE_BYTES, SparseRow, TableRow};
-use crate::encoding::table::row::Mark;
-use crate::encoding::table::unpacked::{Left, Unpacked};
-use crate::encoding::table::{CleanRules, CleanStep};
+use crate::encoding::rows::{self, CompactionRow, SPARSE_BYTES, SparseRow};
 use crate::error::Result;
 use crate::ids::{Index, Offset, Term};
 use crate::log::PartitionLog;
 use crate::log::aborted::Outcomes;
-use crate::log::table::maintain::{Rows, Step};
-use crate::log::table::markers::Added;
-use crate::log::table::settled;
+use crate::log::compaction::compacted_part;
+use crate::log::compaction::maintain::{Rows, Step};
+use crate::log::compaction::markers::Added;
 use crate::state::command::{Home, RowChange};
 use crate::state::cursors::Sweep;
 use crate::state::survey::{Fate, Fates};
 
-/// Records that a settling step looks at, about, ...
+/// Records that a compacting step looks at, about, ...
 const RECORDS_MAX: usize = 64 << 10;
 /// ... their bytes, ...
 const UNPACKED_BYTES: usize = 16 << 20;
@@ -36,35 +36,36 @@ const UNPACKED_BYTES: usize = 16 << 20;
 const LOOKUPS_MAX: usize = 4096;
 
 impl PartitionLog {
-    /// Settles the next entries; `None` when there are none below the bound.
-    pub(super) fn settle_more(
+    /// Compacts the next entries; `None` when there are none below the bound.
+    pub(super) fn compact_more(
         &self,
         view: &View,
         rules: &CleanRules,
         fates: &Fates,
     ) -> Result<Option<CleanStep>> {
         let mut start = view.first;
-        if view.table.settled > Offset(0) {
-            start = start.max(Index(view.table.settled_upto.index.0 + 1));
+        if view.compaction.compacted_end > Offset(0) {
+            start = start.max(Index(view.compaction.compacted_upto.index.0 + 1));
         }
         let ahead = Ahead { log: self, view, rules, fates };
-        let mut settling = Settling::new(self, view, rules);
-        while settling.table.settled < view.until {
-            let next = ahead.next((settling.table.settled, start), settling.room())?;
+        let mut compacting = Compacting::new(self, view, rules);
+        while compacting.compaction.compacted_end < view.until {
+            let next = ahead
+                .next((compacting.compaction.compacted_end, start), compacting.bytes_left())?;
             let Some(last) = next.batches.last() else { break };
             start = Index(last.index.0 + 1);
             if let Some(row) = &next.behind_gone {
-                settling.leave_out(row);
+                compacting.leave_out(row);
             }
-            settling.settle(&next.batches, fates)?;
-            if settling.is_full()
-                || settling.has_seen_enough()
-                || settling.table.settled != last.next_offset()
+            compacting.compact(&next.batches, fates)?;
+            if compacting.is_full()
+                || compacting.has_seen_enough()
+                || compacting.compaction.compacted_end != last.next_offset()
             {
                 break;
             }
         }
-        settling.end()
+        compacting.end()
     }
 }
 
@@ -77,12 +78,12 @@ struct Open<'a> {
     place: (usize, usize),
 }
 
-/// A settling step under way.
-struct Settling<'a> {
+/// A compacting step under way.
+struct Compacting<'a> {
     log: &'a PartitionLog,
     view: &'a View,
     rules: &'a CleanRules,
-    table: TableRow,
+    compaction: CompactionRow,
     step: Step,
     added: Added,
     done: CleanStep,
@@ -97,16 +98,16 @@ struct Settling<'a> {
     last: Option<LogId>,
 }
 
-impl<'a> Settling<'a> {
+impl<'a> Compacting<'a> {
     fn new(log: &'a PartitionLog, view: &'a View, rules: &'a CleanRules) -> Self {
-        let (pass_from, pass_until) = (view.table.passed(), view.until);
-        // What was purged before it could be settled was there, too.
-        let position = view.table.position.max(view.purged);
+        let (pass_from, pass_until) = (view.compaction.passed(), view.until);
+        // What was purged before it could be compacted was there, too.
+        let position = view.compaction.position.max(view.purged);
         Self {
             log,
             view,
             rules,
-            table: TableRow { pass_from, pass_until, position, ..view.table },
+            compaction: CompactionRow { pass_from, pass_until, position, ..view.compaction },
             step: Step::default(),
             added: Added::new(view.area, view.log_start),
             done: CleanStep::default(),
@@ -115,7 +116,7 @@ impl<'a> Settling<'a> {
             unpacked: 0,
             lookups: 0,
             since_row: SPARSE_BYTES,
-            begun: view.table.settled,
+            begun: view.compaction.compacted_end,
             last: None,
         }
     }
@@ -135,21 +136,21 @@ impl<'a> Settling<'a> {
     }
 
     /// How much more it may read, if all of that stays.
-    fn room(&self) -> usize {
+    fn bytes_left(&self) -> usize {
         let unread = self.rules.bytes_max.saturating_sub(self.done.read_bytes);
         let unwritten = self.rules.written_max().saturating_sub(self.written);
         usize::try_from(unread).unwrap_or(usize::MAX).min(unwritten)
     }
 
-    /// Settles the batches before `row`, of which no record stays, unread. The one at it is settled next.
+    /// Compacts the batches before `row`, of which no record stays, unread. The one at it is compacted next.
     fn leave_out(&mut self, row: &SparseRow) {
-        let from = self.table.settled.max(self.view.log_start);
+        let from = self.compaction.compacted_end.max(self.view.log_start);
         self.done.removed += u64::try_from(row.offset.0 - from.0).unwrap_or(0);
-        self.table.position = row.position;
+        self.compaction.position = row.position;
     }
 
-    /// Settles batches until enough is written.
-    fn settle(&mut self, batches: &[Entry], known: &Fates) -> Result<()> {
+    /// Compacts batches until enough is written.
+    fn compact(&mut self, batches: &[Entry], known: &Fates) -> Result<()> {
         let outcomes = self.log.outcomes(batches)?;
         let contents = self.unpack(batches, &outcomes);
         let fates = self.judge(&contents, known)?;
@@ -223,8 +224,9 @@ impl<'a> Settling<'a> {
         for records in open.chunk_by(|a, b| a.key == b.key) {
             let Open { key, offset, place: (batch, at) } = records[0];
             if self.newest(key, offset, &mut rows)? == offset {
-                // What this pass has left out of the settled part has its rows still.
-                fates[batch][at] = Fate::Stays { before: rows.newest(key, self.table.pass_from)? };
+                // What this pass has left out of the compacted part has its rows still.
+                fates[batch][at] =
+                    Fate::Stays { before: rows.newest(key, self.compaction.pass_from)? };
             }
         }
         Ok(())
@@ -239,7 +241,7 @@ impl<'a> Settling<'a> {
         })
     }
 
-    /// Settles one batch, whose records have these fates.
+    /// Compacts one batch, whose records have these fates.
     fn batch(
         &mut self,
         batch: &Entry,
@@ -249,9 +251,9 @@ impl<'a> Settling<'a> {
     ) -> Result<()> {
         let bytes = u64::try_from(batch.payload.len()).unwrap_or(0);
         self.done.read_bytes += bytes;
-        self.table.position += bytes;
+        self.compaction.position += bytes;
         self.last = Some(LogId { term: batch.term, index: batch.index });
-        self.table.settled = batch.next_offset();
+        self.compaction.compacted_end = batch.next_offset();
         if batch.next_offset() <= self.view.log_start {
             return Ok(());
         }
@@ -300,7 +302,7 @@ impl<'a> Settling<'a> {
         self.put(&empty, aborted.term, aborted.index)
     }
 
-    /// Marks what goes for the sake of a record that becomes settled, or the record itself if it may go later.
+    /// Marks what goes for the sake of a record that enters the compacted part, or the record itself if it may go later.
     fn stays(&mut self, offset: Offset, record: &Record<'_>, before: Option<Offset>) {
         if let Some(before) = before.filter(|before| *before >= self.view.log_start) {
             self.mark(before, Mark::Superseded);
@@ -313,18 +315,18 @@ impl<'a> Settling<'a> {
     /// Lets a tombstone or marker go after the delete retention time.
     fn expire(&mut self, offset: Offset) {
         let horizon = self.rules.horizon();
-        self.table.horizon = self.table.horizon.min(horizon);
+        self.compaction.horizon = self.compaction.horizon.min(horizon);
         self.mark(offset, Mark::Tombstone(horizon));
     }
 
     fn mark(&mut self, offset: Offset, mark: Mark) {
-        self.table.marked += 1;
+        self.compaction.marked += 1;
         self.step.mark(self.view.area, offset, mark);
     }
 
     fn put(&mut self, payload: &[u8], term: Term, index: Index) -> Result<()> {
         let Ok(header) = Header::parse_stored(payload) else { return Ok(()) };
-        if self.table.keyed
+        if self.compaction.keyed
             && let Some(marker) = self.added.add(self.log, payload, &mut self.step)?
         {
             self.expire(marker);
@@ -332,18 +334,18 @@ impl<'a> Settling<'a> {
         if self.since_row >= SPARSE_BYTES {
             self.since_row = 0;
             let (offset, position) = (header.base_offset, 0);
-            let max_timestamp_before = self.table.max_timestamp;
+            let max_timestamp_before = self.compaction.max_timestamp;
             self.sparse(&SparseRow { offset, index, max_timestamp_before, position });
         }
         self.since_row += payload.len();
         self.written += payload.len();
         let bytes = u64::try_from(payload.len()).unwrap_or(0);
-        self.table.bytes += bytes;
-        self.table.offset_sum.add(OffsetSum::of(header.last_offset()));
+        self.compaction.bytes += bytes;
+        self.compaction.offset_sum.add(OffsetSum::of(header.last_offset()));
         self.done.written_bytes += bytes;
-        self.table.max_timestamp = self.table.max_timestamp.max(header.max_timestamp);
-        let key = self.view.area.settled(header.last_offset());
-        let value = settled::value(self.log.id(), &header, term, payload);
+        self.compaction.max_timestamp = self.compaction.max_timestamp.max(header.max_timestamp);
+        let key = self.view.area.compacted_key(header.last_offset());
+        let value = compacted_part::value(self.log.id(), &header, term, payload);
         self.step.rows.push(RowChange::Put { home: Home::Compacted, key, value });
         Ok(())
     }
@@ -353,36 +355,41 @@ impl<'a> Settling<'a> {
         self.step.rows.push(RowChange::Put { home: Home::Meta, key, value: Bytes::from(value) });
     }
 
-    /// Writes the step; `None` when it settled nothing.
+    /// Writes the step; `None` when it compacted nothing.
     fn end(mut self) -> Result<Option<CleanStep>> {
         let Some(last) = self.last else { return Ok(None) };
-        self.table.settled_upto = last;
-        // The sparse index has the settled batches below, and begins anew behind them.
-        let (id, end) = (self.log.id(), self.table.settled);
+        self.compaction.compacted_upto = last;
+        // The sparse index has the compacted batches below, and begins anew behind them.
+        let (id, end) = (self.log.id(), self.compaction.compacted_end);
         let (start, behind) = (keys::sparse(id, self.begun), keys::sparse(id, end));
         let clear = RowChange::DeleteRange { home: Home::Meta, start, end: behind };
         self.step.rows.insert(0, clear);
-        let (index, position) = (Index(last.index.0 + 1), self.table.position);
-        let max_timestamp_before = self.table.max_timestamp;
+        let (index, position) = (Index(last.index.0 + 1), self.compaction.position);
+        let max_timestamp_before = self.compaction.max_timestamp;
         self.sparse(&SparseRow { offset: end, index, max_timestamp_before, position });
-        let waited = self.step.publish(self.log, self.view.epoch, self.table, |state, table| {
-            state.table.settled = table.settled;
-            state.table.settled_upto = table.settled_upto;
-            state.table.position = table.position;
-            state.table.bytes = table.bytes;
-            state.table.offset_sum = table.offset_sum;
-            state.table.max_timestamp = table.max_timestamp;
-            state.table.marked = table.marked;
-            state.table.horizon = table.horizon;
-            state.table.pass_from = table.pass_from;
-            state.table.pass_until = table.pass_until;
-            self.log.handle.core.starts.pass_after_checkpoint(id, table.passed());
-            // Its marks lie anywhere.
-            state.sweep = Sweep::default();
-            if state.log_start <= table.settled {
-                state.start_position = Some(table.position);
-            }
-        })?;
+        let waited = self.step.publish(
+            self.log,
+            self.view.epoch,
+            self.compaction,
+            |state, compaction| {
+                state.compaction.compacted_end = compaction.compacted_end;
+                state.compaction.compacted_upto = compaction.compacted_upto;
+                state.compaction.position = compaction.position;
+                state.compaction.bytes = compaction.bytes;
+                state.compaction.offset_sum = compaction.offset_sum;
+                state.compaction.max_timestamp = compaction.max_timestamp;
+                state.compaction.marked = compaction.marked;
+                state.compaction.horizon = compaction.horizon;
+                state.compaction.pass_from = compaction.pass_from;
+                state.compaction.pass_until = compaction.pass_until;
+                self.log.handle.core.starts.pass_after_checkpoint(id, compaction.passed());
+                // Its marks lie anywhere.
+                state.sweep = Sweep::default();
+                if state.log_start <= compaction.compacted_end {
+                    state.start_position = Some(compaction.position);
+                }
+            },
+        )?;
         Ok(Some(waited.map(|waited| CleanStep { waited, ..self.done }).unwrap_or_default()))
     }
 }
