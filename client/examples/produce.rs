@@ -29,7 +29,7 @@ pub(crate) async fn run(brokers: &str, topic: &str) -> Result<u64> {
     let delivery = producer.send(topic, Record::new(Some("en"), "hello")).await?.await?;
     println!("hello: partition {}, offset {:?}", delivery.partition, delivery.offset);
 
-    // Many records under one lock, with one answer.
+    // Many records under one lock, with one result.
     let numbers: Vec<Record> =
         (0..1000).map(|number| Record::from_value(number.to_string())).collect();
     for part in producer.send_batch(topic, None, &numbers).await?.await? {

@@ -55,7 +55,7 @@ pub struct Broker {
     pub address: String,
     /// Its rack, if it has one.
     pub rack: Option<String>,
-    /// Whether it answers its cluster. A dead one is listed only by clusters that tell of them.
+    /// Whether it responds to its cluster. A dead one is listed only by clusters that tell of them.
     pub alive: bool,
     /// Whether it is being emptied: it gets no new replicas.
     pub draining: bool,
@@ -168,7 +168,7 @@ impl Client {
     async fn describe_cluster_at(&self, asked: Asked) -> Result<ClusterDescription> {
         let all = DescribeClusterRequest::default().with_include_fenced_brokers(true);
         let about = || "describe cluster";
-        let (answer, is_told) = self
+        let (response, is_told) = self
             .retry(about, async || {
                 let connection = match asked {
                     Asked::Any => self.cluster().any().await?,
@@ -181,8 +181,8 @@ impl Client {
                 Ok((connection.call(&request).await?, tells_controller(&connection)))
             })
             .await?;
-        Error::check(answer.error_code, answer.error_message.as_deref(), about)?;
-        let mut brokers: Vec<Broker> = answer
+        Error::check(response.error_code, response.error_message.as_deref(), about)?;
+        let mut brokers: Vec<Broker> = response
             .brokers
             .iter()
             .map(|broker| Broker {
@@ -195,8 +195,8 @@ impl Client {
             .collect();
         brokers.sort_by_key(|broker| broker.id);
         Ok(ClusterDescription {
-            cluster_id: answer.cluster_id.to_string(),
-            controller: Some(BrokerId(answer.controller_id.0)).filter(|id| is_told && id.0 >= 0),
+            cluster_id: response.cluster_id.to_string(),
+            controller: Some(BrokerId(response.controller_id.0)).filter(|id| is_told && id.0 >= 0),
             brokers,
         })
     }
@@ -300,17 +300,17 @@ impl Client {
             .with_timeout_ms(millis(self.cluster().config.request_timeout))
             .with_topics(None);
         let about = || "list reassignments";
-        let answer = self
+        let response = self
             .retry(about, async || {
-                let answer = self.cluster().controller().await?.call(&request).await?;
-                Error::check(answer.error_code, answer.error_message.as_deref(), about)?;
-                Ok(answer)
+                let response = self.cluster().controller().await?.call(&request).await?;
+                Error::check(response.error_code, response.error_message.as_deref(), about)?;
+                Ok(response)
             })
             .await?;
         let ids = |brokers: &[kafka_protocol::messages::BrokerId]| {
             brokers.iter().map(|broker| BrokerId(broker.0)).collect()
         };
-        let of_topic = answer.topics.iter().flat_map(|topic| {
+        let of_topic = response.topics.iter().flat_map(|topic| {
             topic.partitions.iter().map(|partition| Moving {
                 topic: topic.name.to_string(),
                 partition: partition.partition_index,
@@ -332,8 +332,8 @@ impl Client {
             .with_timeout_ms(millis(self.cluster().config.request_timeout));
         let about = || "elect preferred leaders";
         self.retry(about, async || {
-            let answer = self.cluster().controller().await?.call(&request).await?;
-            Error::check(answer.error_code, None, about)
+            let response = self.cluster().controller().await?.call(&request).await?;
+            Error::check(response.error_code, None, about)
         })
         .await
     }
@@ -360,8 +360,8 @@ impl Client {
                 // Kafka would take the config and do nothing.
                 return Err(connection.unsupported("jangbu.draining"));
             }
-            let answer = connection.call(&request).await?;
-            answer.responses.iter().try_for_each(|resource| {
+            let response = connection.call(&request).await?;
+            response.responses.iter().try_for_each(|resource| {
                 Error::check(resource.error_code, resource.error_message.as_deref(), about)
             })
         })
@@ -376,8 +376,8 @@ impl Client {
         let request = UnregisterBrokerRequest::default().with_broker_id(broker.0.into());
         let about = || format!("remove broker {}", broker.0);
         self.retry(about, async || {
-            let answer = self.cluster().controller().await?.call(&request).await?;
-            Error::check(answer.error_code, answer.error_message.as_deref(), about)
+            let response = self.cluster().controller().await?.call(&request).await?;
+            Error::check(response.error_code, response.error_message.as_deref(), about)
         })
         .await
     }

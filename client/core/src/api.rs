@@ -94,7 +94,7 @@ macro_rules! calls {
         $(impl Call for messages::$request {
             #[$inlining]
             fn call<'a>(&'a self, connection: &'a Connection) -> BoxFuture<'a, Result<Self::Response>> {
-                Box::pin(async move { connection.submit(self, Duration::ZERO)?.answer().await })
+                Box::pin(async move { connection.submit(self, Duration::ZERO)?.response().await })
             }
         })*
     };

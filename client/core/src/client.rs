@@ -72,7 +72,7 @@ impl Client {
     /// Connects to one of the bootstrap brokers and learns of the others.
     ///
     /// # Errors
-    /// [`Error::Unreachable`] if none of them answers.
+    /// [`Error::Unreachable`] if none of them responds.
     pub async fn connect(config: Config) -> Result<Self> {
         Self::connect_with(config, Security::default()).await
     }
@@ -193,8 +193,8 @@ impl Client {
         let request = create_request(&[topic], self.cluster.config.request_timeout);
         let about = || About::of("create topic", &topic.name, None);
         self.retry(about, async || {
-            let answer = self.cluster.controller().await?.call(&request).await?;
-            answer.topics.iter().try_for_each(|created| {
+            let response = self.cluster.controller().await?.call(&request).await?;
+            response.topics.iter().try_for_each(|created| {
                 Error::check(created.error_code, created.error_message.as_deref(), about)
             })
         })
@@ -243,9 +243,9 @@ impl Client {
         self.retry(about, async || {
             let controller = self.cluster.controller().await?;
             let was_done = may_be_done.swap(true, Ordering::Relaxed);
-            let answer = controller.call(&request).await?;
+            let response = controller.call(&request).await?;
             self.cluster.forget(name);
-            answer.responses.iter().try_for_each(|deleted| {
+            response.responses.iter().try_for_each(|deleted| {
                 let code = ErrorCode::try_from_code(deleted.error_code);
                 match code {
                     Some(ErrorCode::UnknownTopicOrPartition) if was_done => return Ok(()),
@@ -334,12 +334,12 @@ impl Client {
             connection.call(&self.cluster.with_epochs(request, &connection)).await
         };
         let watched = std::iter::once((place, false));
-        let answer = tokio::select! {
+        let response = tokio::select! {
             biased;
-            answer = asking => answer?,
+            response = asking => response?,
             error = self.cluster.until_moved(leader, watched, Duration::ZERO) => return Err(error),
         };
-        let found = answer.topics.iter().flat_map(|topic| &topic.partitions).next();
+        let found = response.topics.iter().flat_map(|topic| &topic.partitions).next();
         let found = found
             .ok_or_else(|| Error::malformed("a response", format!("no offsets for {place}")))?;
         Error::check(found.error_code, None, || offsets_of(place))?;

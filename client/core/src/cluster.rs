@@ -352,16 +352,16 @@ impl Cluster {
         }
     }
 
-    fn remember(&self, answer: MetadataResponse, scope: Scope<'_>) -> Result<()> {
+    fn remember(&self, response: MetadataResponse, scope: Scope<'_>) -> Result<()> {
         let mut state = self.state();
-        let mut addresses: HashMap<_, _> = answer
+        let mut addresses: HashMap<_, _> = response
             .brokers
             .iter()
             .map(|broker| (BrokerId(broker.node_id.0), format_address(&broker.host, broker.port)))
             .collect();
-        state.controller = Some(BrokerId(answer.controller_id.0));
+        state.controller = Some(BrokerId(response.controller_id.0));
         let (mut outcome, mut told) = (Ok(()), HashSet::new());
-        for topic in answer.topics {
+        for topic in response.topics {
             let name = topic.name.as_ref().map(|name| name.to_string()).unwrap_or_default();
             told.insert(name.clone());
             match read_topic(topic) {
@@ -501,27 +501,27 @@ mod tests {
 
     #[test]
     fn partitions_are_put_in_order_and_a_missing_leader_is_none() {
-        let answer = MetadataResponseTopic::default()
+        let response = MetadataResponseTopic::default()
             .with_partitions(vec![partition(1, -1), partition(0, 7)]);
-        let topic = read_topic(answer).unwrap();
+        let topic = read_topic(response).unwrap();
         let leaders: Vec<_> = topic.partitions.iter().map(|partition| partition.leader).collect();
         assert_eq!(leaders, [Some(BrokerId(7)), None]);
     }
 
     #[test]
     fn a_gap_in_the_partitions_is_refused() {
-        let answer = MetadataResponseTopic::default().with_partitions(vec![partition(1, 0)]);
-        assert!(matches!(read_topic(answer), Err(Error::Malformed { .. })));
+        let response = MetadataResponseTopic::default().with_partitions(vec![partition(1, 0)]);
+        assert!(matches!(read_topic(response), Err(Error::Malformed { .. })));
     }
 
     #[test]
     fn an_older_leader_is_believed_only_of_another_topic() {
         let told = |id: u128, leader, epoch| {
             let partition = partition(0, leader).with_leader_epoch(epoch);
-            let answer = MetadataResponseTopic::default()
+            let response = MetadataResponseTopic::default()
                 .with_topic_id(Uuid::from_u128(id))
                 .with_partitions(vec![partition]);
-            read_topic(answer).unwrap()
+            read_topic(response).unwrap()
         };
         let cluster = Cluster::new(Config::default());
         for (topic, leader) in [

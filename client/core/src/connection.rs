@@ -1,10 +1,10 @@
-//! One connection to one broker: pipelined requests, answered in order, matched by correlation id.
+//! One connection to one broker: pipelined requests, whose responses come in order and are matched by correlation id.
 //!
 //! Invariants:
 //! - Requests go out in the order of [`Connection::submit`], which never waits.
 //! - Nothing is set aside on the word of a response: its claims are checked before it is decoded.
 //! - Once anything went wrong the connection is dead for good: every waiter and every later caller is
-//!   told the same reason. A request that timed out kills it too, since answers behind it are stuck.
+//!   told the same reason. A request that timed out kills it too, since responses behind it are stuck.
 //!
 //! Not here: which broker to ask and when to try again (`cluster.rs`); TLS (`tls.rs`), SASL (`login.rs`) and quotas (`throttle.rs`).
 
@@ -108,14 +108,14 @@ type Frame = Vec<Bytes>;
 #[derive(Debug)]
 struct Outgoing {
     frame: Frame,
-    /// Told when it is written, if nobody answers it.
+    /// Told when it is written, if it gets no response.
     written: Option<oneshot::Sender<Result<Bytes>>>,
 }
 
-/// An answer that is on its way.
+/// A response that is on its way.
 #[derive(Debug)]
 pub(crate) struct Pending<R> {
-    answer: oneshot::Receiver<Result<Bytes>>,
+    response: oneshot::Receiver<Result<Bytes>>,
     shared: Arc<Shared>,
     version: i16,
     what: &'static str,
@@ -134,7 +134,7 @@ impl Connection {
     /// Connects to `address`, asks which versions the broker supports, and logs in.
     ///
     /// # Errors
-    /// [`Error::Unreachable`], [`Error::Timeout`], or whatever the broker answers.
+    /// [`Error::Unreachable`], [`Error::Timeout`], or the error in the broker's response.
     pub(crate) fn open<'a>(
         address: &'a str,
         config: &'a Config,
@@ -257,7 +257,7 @@ impl Connection {
             metrics: Arc::clone(&config.metrics),
             state: Mutex::new(state),
         });
-        let reading = read_answers(reader, Reading(Arc::clone(&shared)), config.frame_bytes_max);
+        let reading = read_responses(reader, Reading(Arc::clone(&shared)), config.frame_bytes_max);
         let timeout = config.request_timeout;
         let writer = Writer {
             stream,
@@ -278,22 +278,22 @@ impl Connection {
         (connection, writer)
     }
 
-    /// Asks with the newest version; a broker that does not know it answers in version 0 (KIP-511).
+    /// Asks with the newest version; a broker that does not know it responds in version 0 (KIP-511).
     async fn negotiate(&mut self, writer: &mut Writer) -> Result<()> {
         let request = versions_request();
-        let answer = writer.send(request.clone(), 3).await?.bytes().await?;
-        let mut answer = decode_api_versions(answer, 3)?;
-        if answer.error_code == UNSUPPORTED_VERSION {
+        let response = writer.send(request.clone(), 3).await?.bytes().await?;
+        let mut response = decode_api_versions(response, 3)?;
+        if response.error_code == UNSUPPORTED_VERSION {
             let bytes = writer.send(request, 0).await?.bytes().await?;
-            answer = decode_api_versions(bytes, 0)?;
+            response = decode_api_versions(bytes, 0)?;
         }
-        Error::check(answer.error_code, None, || {
+        Error::check(response.error_code, None, || {
             format!("API versions of {}", self.shared.broker)
         })?;
         let ranges =
-            answer.api_keys.iter().map(|api| (api.api_key, (api.min_version, api.max_version)));
+            response.api_keys.iter().map(|api| (api.api_key, (api.min_version, api.max_version)));
         self.versions = ranges.collect();
-        let mut features = answer.finalized_features.iter();
+        let mut features = response.finalized_features.iter();
         let found = features.find(|feature| feature.name.as_str() == "transaction.version");
         self.transaction_version = found.map_or(0, |feature| feature.max_version_level);
         Ok(())
@@ -335,7 +335,7 @@ impl Connection {
         Error::Unsupported { about: None, broker: self.shared.broker.clone(), api }
     }
 
-    /// Queues a request and returns at once. `extra` is added to the time allowed for the answer, for
+    /// Queues a request and returns at once. `extra` is added to the time allowed for the response, for
     /// requests in which the broker is asked to wait.
     pub(crate) fn submit<R: Api>(&self, request: &R, extra: Duration) -> Result<Pending<R>> {
         self.submit_version(
@@ -358,12 +358,17 @@ impl Connection {
         extra: Duration,
     ) -> Result<Pending<R>> {
         let client_id = &self.shared.client_id;
-        let answer = self.enqueue(|id| encode_pieces::<R>(version, id, client_id, body))?;
-        Ok(Pending::new(&self.shared, answer, version, self.request_timeout.saturating_add(extra)))
+        let response = self.enqueue(|id| encode_pieces::<R>(version, id, client_id, body))?;
+        Ok(Pending::new(
+            &self.shared,
+            response,
+            version,
+            self.request_timeout.saturating_add(extra),
+        ))
     }
 
-    /// The same for a request that is not answered: [`Pending::written`].
-    pub(crate) fn submit_unanswered<R: Api>(&self, body: Vec<Bytes>) -> Result<Pending<R>> {
+    /// The same for a request that gets no response: [`Pending::written`].
+    pub(crate) fn submit_without_response<R: Api>(&self, body: Vec<Bytes>) -> Result<Pending<R>> {
         let version = self.version::<R>()?;
         let client_id = &self.shared.client_id;
         let (sender, written) = oneshot::channel();
@@ -371,7 +376,7 @@ impl Connection {
         Ok(Pending::new(&self.shared, written, version, self.request_timeout))
     }
 
-    /// Sends a request and waits for its answer.
+    /// Sends a request and waits for its response.
     pub(crate) async fn call<R: Call>(&self, request: &R) -> Result<R::Response> {
         request.call(self).await
     }
@@ -407,7 +412,7 @@ impl Connection {
         self.tasks.iter().for_each(tokio::task::AbortHandle::abort);
     }
 
-    /// Sends a request that kafka-protocol lacks, in version 0 with flexible headers, and waits for the body of its answer.
+    /// Sends a request that kafka-protocol lacks, in version 0 with flexible headers, and waits for the body of its response.
     ///
     /// # Errors
     /// [`Error::Unsupported`] when the broker does not know it, and as [`Connection::call`].
@@ -422,11 +427,11 @@ impl Connection {
                 return Err(self.unsupported(name));
             }
             let client_id = &self.shared.client_id;
-            let answer =
+            let response =
                 self.enqueue(|id| encode_own(key, id, client_id, body).map(|all| vec![all]))?;
             let shared = Arc::clone(&self.shared);
             let mut pending: Pending<()> = Pending {
-                answer,
+                response,
                 shared,
                 version: 0,
                 what: name,
@@ -450,24 +455,24 @@ impl Connection {
         timeout: Duration,
     ) -> Result<Pending<R>> {
         let client_id = &self.shared.client_id;
-        let answer =
+        let response =
             self.enqueue(|id| encode(request, version, id, client_id).map(|all| vec![all]))?;
-        Ok(Pending::new(&self.shared, answer, version, timeout))
+        Ok(Pending::new(&self.shared, response, version, timeout))
     }
 
-    /// Queues the frame that is made for a correlation id, and returns where its answer comes.
+    /// Queues the frame that is made for a correlation id, and returns where its response comes.
     fn enqueue(
         &self,
         encode: impl FnOnce(i32) -> Result<Frame>,
     ) -> Result<oneshot::Receiver<Result<Bytes>>> {
-        let (sender, answer) = oneshot::channel();
+        let (sender, response) = oneshot::channel();
         let (mut state, id) = self.put(encode, None)?;
         state.waiting.insert(id, sender);
         state.silent_since.get_or_insert_with(tokio::time::Instant::now);
-        Ok(answer)
+        Ok(response)
     }
 
-    /// Queues a frame. Whoever waits for its answer is to be noted before the lock is given back.
+    /// Queues a frame. Whoever waits for its response is to be noted before the lock is given back.
     fn put(
         &self,
         encode: impl FnOnce(i32) -> Result<Frame>,
@@ -544,20 +549,20 @@ impl Shared {
         Some(Error::tls(&self.broker, reason))
     }
 
-    /// A correlation id for a request that bypasses the queue, and where its answer comes.
-    fn expect_answer(&self) -> Result<(i32, oneshot::Receiver<Result<Bytes>>)> {
+    /// A correlation id for a request that bypasses the queue, and where its response comes.
+    fn expect_response(&self) -> Result<(i32, oneshot::Receiver<Result<Bytes>>)> {
         let mut state = self.lock();
         if state.death.is_some() {
             return Err(self.disconnected(&state));
         }
-        let (id, (sender, answer)) = (state.next_id, oneshot::channel());
+        let (id, (sender, response)) = (state.next_id, oneshot::channel());
         state.next_id = id.wrapping_add(1);
         state.waiting.insert(id, sender);
         self.count(Count::Requests);
-        Ok((id, answer))
+        Ok((id, response))
     }
 
-    /// Hands an answer to the request it belongs to.
+    /// Hands a response to the request it belongs to.
     fn complete(&self, body: Bytes) -> std::result::Result<(), &'static str> {
         let mut id = &body[..4];
         let mut state = self.lock();
@@ -573,7 +578,7 @@ impl Shared {
 impl<R: Request> Pending<R> {
     fn new(
         shared: &Arc<Shared>,
-        answer: oneshot::Receiver<Result<Bytes>>,
+        response: oneshot::Receiver<Result<Bytes>>,
         version: i16,
         timeout: Duration,
     ) -> Self {
@@ -581,19 +586,19 @@ impl<R: Request> Pending<R> {
         let what = std::any::type_name::<R>().rsplit("::").next().unwrap_or("a request");
         let what = what.trim_end_matches("Request");
         let sent = Instant::now();
-        Self { answer, shared, version, what, sent, timeout, request: std::marker::PhantomData }
+        Self { response, shared, version, what, sent, timeout, request: std::marker::PhantomData }
     }
 }
 
 impl<R: Api> Pending<R> {
-    /// Waits for the answer and decodes it.
+    /// Waits for the response and decodes it.
     ///
     /// # Errors
     /// [`Error::Disconnected`], [`Error::Timeout`] (and the connection is given up), [`Error::Malformed`].
-    pub(crate) async fn answer(self) -> Result<R::Response> {
+    pub(crate) async fn response(self) -> Result<R::Response> {
         let (version, what, shared) = (self.version, self.what, Arc::clone(&self.shared));
-        let answer = R::Response::decode(&mut self.body().await?, version);
-        answer.map_err(|error| shared.malformed(what, format!("{error:#}")))
+        let response = R::Response::decode(&mut self.body().await?, version);
+        response.map_err(|error| shared.malformed(what, format!("{error:#}")))
     }
 
     /// The same without decoding: the bytes after the header, checked against the layout.
@@ -620,14 +625,14 @@ impl<R> Pending<R> {
     }
 
     async fn bytes(&mut self) -> Result<Bytes> {
-        let answered = self.shared.within(self.timeout, &mut self.answer).await;
-        let event = match &answered {
+        let received = self.shared.within(self.timeout, &mut self.response).await;
+        let event = match &received {
             Some(Ok(Ok(_))) => Event::Response { api: self.what, took: self.sent.elapsed() },
             _ => Event::Count(Count::RequestsFailed, 1),
         };
         self.shared.metrics.observe(Subject::Broker(&self.shared.broker), event);
-        match answered {
-            Some(Ok(answer)) => answer,
+        match received {
+            Some(Ok(response)) => response,
             Some(Err(_)) => Err(self.shared.disconnected(&self.shared.lock())),
             None => {
                 let after = self.timeout;
@@ -652,7 +657,7 @@ impl Drop for Reading {
     }
 }
 
-async fn read_answers(reader: ReadHalf, reading: Reading, frame_bytes_max: usize) {
+async fn read_responses(reader: ReadHalf, reading: Reading, frame_bytes_max: usize) {
     let shared = &reading.0;
     let mut frames = Frames::new(reader, frame_bytes_max);
     let reason = loop {
@@ -748,7 +753,7 @@ fn decode_header(bytes: &mut Bytes, header_version: i16) -> Result<()> {
         .map_err(|error| Error::malformed("a response header", format!("{error:#}")))
 }
 
-/// Reads the answer to a version request of `asked`; behind error 35 it is in version 0.
+/// Reads the response to a version request of `asked`; behind error 35 it is in version 0.
 fn decode_api_versions(mut bytes: Bytes, asked: i16) -> Result<ApiVersionsResponse> {
     let refused = bytes.get(4..6) == Some(&UNSUPPORTED_VERSION.to_be_bytes());
     let version = if refused { 0 } else { asked };

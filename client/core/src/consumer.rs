@@ -338,7 +338,7 @@ impl Consumer {
             }
         };
         match done {
-            Event::Fetched(answer) => self.fetched(answer),
+            Event::Fetched(response) => self.fetched(response),
             Event::Found { place, at, result } => self.found(&place, at, result),
             Event::StartCommitted { place, offset, result } => {
                 self.start_committed(&place, offset, result)

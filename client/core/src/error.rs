@@ -52,7 +52,7 @@ pub enum Error {
         /// Why, the same for every request that waited on it.
         reason: Arc<str>,
     },
-    /// The broker did not answer in time. Ask again, or allow more time.
+    /// The broker did not respond in time. Ask again, or allow more time.
     #[error("{}timed out after {} ms waiting for {what}{}", prefix(about), after.as_millis(), origin(about.as_deref()))]
     Timeout {
         /// What was asked, where that is known.
@@ -62,7 +62,7 @@ pub enum Error {
         /// How long was waited.
         after: Duration,
     },
-    /// The broker answered with an error code. [`Error::is_retriable`] tells whether asking again can help.
+    /// The broker responded with an error code. [`Error::is_retriable`] tells whether asking again can help.
     #[error("{about}: {}{}{}", message.as_deref().unwrap_or("broker returned "), code_suffix(message, code), origin(Some(about)))]
     Broker {
         /// What was asked of it.
@@ -111,7 +111,7 @@ pub enum Error {
         /// The request's name.
         api: &'static str,
     },
-    /// Bytes from the broker do not decode. Whatever answered is no Kafka broker, or is broken.
+    /// Bytes from the broker do not decode. Whatever responded is no Kafka broker, or is broken.
     #[error("{}cannot decode {what}: {reason}{}", prefix(about), origin(about.as_deref()))]
     Malformed {
         /// What was asked, where that is known.
@@ -316,7 +316,7 @@ impl Error {
         Self::Malformed { about: None, what, reason: reason.to_string() }
     }
 
-    /// Says what was asked for when no answer came, or none to be understood, unless that was said closer to it. Other errors
+    /// Says what was asked for when no response came, or none to be understood, unless that was said closer to it. Other errors
     /// always say it.
     pub(crate) fn asking<A: Into<About>>(mut self, asked: impl FnOnce() -> A) -> Self {
         if let Self::Unreachable { about, .. }

@@ -16,7 +16,7 @@ const FIRST_BYTES: usize = 64 << 10;
 /// copy the bytes from the socket.
 const KEPT_FRAMES: usize = 4;
 
-/// How a listener for TLS answers a client without it: the type of an alert, and the first half of the version.
+/// How a listener for TLS responds to a client without it: the type of an alert, and the first half of the version.
 const TLS_ALERT: [u8; 2] = [21, 3];
 
 /// The body length that a frame's first four bytes claim.

@@ -1,4 +1,4 @@
-//! What is the value of a key? jangbu answers that from its key index; other brokers do not know the question.
+//! What is the value of a key? jangbu looks that up in its key index; other brokers do not know the question.
 //!
 //! Not here: where a key is (`partitioner.rs`), searching all partitions (`keys/search.rs`), the bytes on the
 //! wire (`keys/wire.rs`).
@@ -38,7 +38,7 @@ pub struct KeyQuery {
     stale_ok: bool,
 }
 
-/// What a partition answered.
+/// A partition's response.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KeyAnswer {
     /// The partition that was asked. After a search of all partitions, that of the first record.
@@ -52,7 +52,7 @@ pub struct KeyAnswer {
     pub next: Option<Bytes>,
 }
 
-/// The answer of one partition, and the topic's partition count at its broker.
+/// The response of one partition, and the topic's partition count at its broker.
 struct Reply {
     answer: KeyAnswer,
     partition_count: usize,
@@ -135,7 +135,7 @@ impl KeyQuery {
         self
     }
 
-    /// Any replica may answer, by what it knows to be committed; it may lack the latest records.
+    /// Any replica may respond, by what it knows to be committed; it may lack the latest records.
     #[must_use]
     pub fn stale_ok(mut self) -> Self {
         self.stale_ok = true;
@@ -191,7 +191,7 @@ impl Client {
 
     /// Looks up a key, or the keys with a prefix in one partition.
     ///
-    /// Unless the query names a partition or a partitioner, every partition must answer. If several hold the key,
+    /// Unless the query names a partition or a partitioner, every partition must respond. If several hold the key,
     /// the record with the latest timestamp comes first and a warning is logged through `tracing`.
     /// [`Client::search`] returns that warning instead.
     ///
@@ -231,9 +231,9 @@ impl Client {
             if query.partition.is_none() && query.partitioner.is_none() {
                 return self.search_all(topic, query, on_unavailable).await;
             }
-            let answer =
+            let lookup =
                 self.retry(|| about(topic, query.partition), || self.look_up_once(topic, query));
-            answer.await.map(KeySearch::of_one_partition)
+            lookup.await.map(KeySearch::of_one_partition)
         })
     }
 
@@ -275,24 +275,24 @@ impl Client {
         let partition = placed.number;
         let request = query.request(topic, partition).encode_to_vec();
         let what = || about(topic, Some(partition));
-        let answer = self.ask(placed, query.stale_ok, &request, what).await;
-        let answer = answer.and_then(wire::decode).map_err(|error| error.asking(what))?;
-        let code = i16::try_from(answer.error).unwrap_or(-1);
-        Error::check(code, Some(&answer.message), what)?;
+        let response = self.ask(placed, query.stale_ok, &request, what).await;
+        let response = response.and_then(wire::decode).map_err(|error| error.asking(what))?;
+        let code = i16::try_from(response.error).unwrap_or(-1);
+        Error::check(code, Some(&response.message), what)?;
         let topic: Arc<str> = Arc::from(topic);
         let received = |found| received(Arc::clone(&topic), partition, found);
         Ok(Reply {
-            partition_count: answer.partition_count as usize,
+            partition_count: response.partition_count as usize,
             answer: KeyAnswer {
                 partition,
-                high_watermark: answer.high_watermark,
-                records: answer.records.into_iter().map(received).collect(),
-                next: answer.next,
+                high_watermark: response.high_watermark,
+                records: response.records.into_iter().map(received).collect(),
+                next: response.next,
             },
         })
     }
 
-    /// Asks the leader; when any replica will do, the first that answers.
+    /// Asks the leader; when any replica will do, the first that responds.
     async fn ask(
         &self,
         placed: &Partition,
@@ -312,7 +312,7 @@ impl Client {
             };
             match connection.call_own(GET_KEYS, NAME, request).await {
                 Err(error) if error.is_retriable() => last = error,
-                answered => return answered,
+                result => return result,
             }
         }
         Err(last)

@@ -201,7 +201,7 @@ impl Fetching {
                 true => FETCH_BY_ID,
                 false => self.connection.version::<FetchRequest>()?,
             };
-            self.connection.submit_version(&request, version, self.timeout)?.answer().await
+            self.connection.submit_version(&request, version, self.timeout)?.response().await
         })
     }
 }

@@ -21,7 +21,7 @@ pub enum Count {
     ConnectionsFailed,
     /// Requests sent.
     Requests,
-    /// Requests that got no answer, or one that does not decode.
+    /// Requests that got no response, or one that does not decode.
     RequestsFailed,
     /// Records acknowledged.
     RecordsProduced,
@@ -103,7 +103,7 @@ pub trait Metrics: Debug + Send + Sync {
         let _ = (what, by);
     }
 
-    /// A request has been answered so long after it was handed to its connection. `api` is Kafka's name, such as `Produce`.
+    /// A request got its response this long after it was handed to its connection. `api` is Kafka's name, such as `Produce`.
     fn answered(&self, api: &'static str, took: Duration) {
         let _ = (api, took);
     }

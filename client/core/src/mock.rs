@@ -151,27 +151,27 @@ impl State {
     fn respond(&mut self, asked: &Asked) -> Bytes {
         self.received.push(asked.header.request_api_key);
         match asked.header.request_api_key {
-            ApiVersionsRequest::KEY => asked.answer(&versions()),
-            MetadataRequest::KEY => asked.answer(&self.metadata(&asked.read())),
-            FindCoordinatorRequest::KEY => asked.answer(
+            ApiVersionsRequest::KEY => asked.respond(&versions()),
+            MetadataRequest::KEY => asked.respond(&self.metadata(&asked.read())),
+            FindCoordinatorRequest::KEY => asked.respond(
                 &FindCoordinatorResponse::default()
                     .with_host("127.0.0.1".into())
                     .with_port(self.coordinator.into()),
             ),
             InitProducerIdRequest::KEY => {
-                asked.answer(&InitProducerIdResponse::default().with_producer_id(7.into()))
+                asked.respond(&InitProducerIdResponse::default().with_producer_id(7.into()))
             }
-            ProduceRequest::KEY => asked.answer(&self.produce(&asked.read())),
+            ProduceRequest::KEY => asked.respond(&self.produce(&asked.read())),
             ListOffsetsRequest::KEY => {
                 let partition = ListOffsetsPartitionResponse::default().with_offset(OFFSET);
                 let topic = ListOffsetsTopicResponse::default().with_partitions(vec![partition]);
-                asked.answer(&ListOffsetsResponse::default().with_topics(vec![topic]))
+                asked.respond(&ListOffsetsResponse::default().with_topics(vec![topic]))
             }
-            DescribeClusterRequest::KEY => asked.answer(&DescribeClusterResponse::default()),
-            OffsetCommitRequest::KEY => asked.answer(&OffsetCommitResponse::default()),
+            DescribeClusterRequest::KEY => asked.respond(&DescribeClusterResponse::default()),
+            OffsetCommitRequest::KEY => asked.respond(&OffsetCommitResponse::default()),
             DeleteTopicsRequest::KEY => {
                 self.topics.clear();
-                asked.answer(&DeleteTopicsResponse::default())
+                asked.respond(&DeleteTopicsResponse::default())
             }
             key => panic!("unexpected API key {key}"),
         }
@@ -258,13 +258,13 @@ impl Asked {
     }
 
     /// The frame of a response to it.
-    pub(crate) fn answer<A: Encodable + HeaderVersion>(&self, answer: &A) -> Bytes {
+    pub(crate) fn respond<A: Encodable + HeaderVersion>(&self, response: &A) -> Bytes {
         let version = self.header.request_api_version;
         let mut frame = BytesMut::new();
         frame.put_i32(0);
         let header = ResponseHeader::default().with_correlation_id(self.header.correlation_id);
         header.encode(&mut frame, A::header_version(version)).unwrap();
-        answer.encode(&mut frame, version).unwrap();
+        response.encode(&mut frame, version).unwrap();
         let length = i32::try_from(frame.len() - 4).unwrap();
         frame[..4].copy_from_slice(&length.to_be_bytes());
         frame.freeze()

@@ -1,16 +1,16 @@
 //! Writes records: batched per partition, and by default exactly once and in order.
 //!
 //! ```text
-//! send ─► queue per partition ─► sender task ─► one Produce per broker, up to 5 unanswered
+//! send ─► queue per partition ─► sender task ─► one Produce per broker, up to 5 in flight
 //!  ▲        (queues.rs)           (sender.rs)                 │
-//!  └─ waits while buffer is full        ◄── answers, retries ─┘
+//!  └─ waits while buffer is full      ◄── responses, retries ─┘
 //! ```
 //!
 //! Invariants:
 //! - Records of one partition are written in the order of their `send`, also through lost connections
 //!   and restarted brokers: each batch has a sequence number, by which the broker recognises repeats. A producer that
 //!   is not idempotent has none: what it sends again may be there twice, or behind what came later.
-//! - Every record that `send` took gets exactly one answer: its offset or an error.
+//! - Every record that `send` took gets exactly one result: its offset or an error.
 
 mod acks;
 mod config;
@@ -189,7 +189,7 @@ impl Producer {
         #[cfg(feature = "opentelemetry")]
         let record = &crate::trace::inject(std::slice::from_ref(record))[0];
         let bytes = self.judge(topic, partition, record)?;
-        // The usual case takes the lock once: the topic is known, and the buffer has room.
+        // The usual case takes the lock once: the topic is known, and the buffer has space.
         if self.shared.config.custom_partitioner.is_none()
             && let Ok(permit) = self.shared.budget.try_acquire_many(permits(bytes))
         {
@@ -339,7 +339,7 @@ impl Producer {
         Ok(bytes.min(self.shared.config.buffer_bytes))
     }
 
-    /// Waits for room in the buffer.
+    /// Waits for space in the buffer.
     async fn reserve(&self, bytes: usize) -> Result<SemaphorePermit<'_>> {
         let (permits, budget) = (permits(bytes), &self.shared.budget);
         match budget.try_acquire_many(permits) {
@@ -429,7 +429,7 @@ impl Producer {
         self.stats()
     }
 
-    /// Waits until every batch older than `target` is answered.
+    /// Waits until every batch older than `target` is completed.
     async fn wait(&self, target: u64) {
         self.shared.wake.notify_one();
         loop {

@@ -155,10 +155,10 @@ impl Client {
             return Ok(());
         }
         let request = DescribeLogDirsRequest::default().with_topics(topics);
-        let answer = self.cluster().connection(broker).await?.call(&request).await?;
+        let response = self.cluster().connection(broker).await?.call(&request).await?;
         let place = || format!("log sizes on broker {}", broker.0);
-        Error::check(answer.error_code, None, place)?;
-        for dir in answer.results {
+        Error::check(response.error_code, None, place)?;
+        for dir in response.results {
             Error::check(dir.error_code, None, place)?;
             for topic in dir.topics {
                 let size = sizes.entry(topic.name.to_string()).or_default();
@@ -224,11 +224,11 @@ impl Client {
         topics: &BTreeSet<String>,
     ) -> Result<BTreeMap<(String, i32), ReplicaSize>> {
         let request = DescribeLogDirsRequest::default().with_topics(None);
-        let answer = self.cluster().connection(broker).await?.call(&request).await?;
+        let response = self.cluster().connection(broker).await?.call(&request).await?;
         let place = || format!("log sizes on broker {}", broker.0);
-        Error::check(answer.error_code, None, place)?;
+        Error::check(response.error_code, None, place)?;
         let mut sizes = BTreeMap::new();
-        for topic in answer.results.iter().flat_map(|dir| &dir.topics) {
+        for topic in response.results.iter().flat_map(|dir| &dir.topics) {
             let name = topic.name.to_string();
             for partition in topic.partitions.iter().filter(|_| topics.contains(&name)) {
                 let bytes = u64::try_from(partition.partition_size).unwrap_or(0);

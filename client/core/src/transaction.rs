@@ -3,7 +3,7 @@
 //! Invariants:
 //! - EndTxn commits only after every record and offset of the transaction was acknowledged.
 //! - Once a commit was sent, the transaction is not aborted until the coordinator has refused the commit.
-//! - The epoch changes after an abort, and after a request that went unanswered, so that no delayed request joins the next
+//! - The epoch changes after an abort, and after a request that got no response, so that no delayed request joins the next
 //!   transaction. V2 does so in EndTxn; V1 sends InitProducerId (KIP-360).
 //!
 //! Not here: how batches wait for their partition to be added, and are dropped after a failure (`producer/gate.rs`).
@@ -238,7 +238,7 @@ impl TransactionalProducer {
         metadata: &GroupMetadata,
     ) -> Task<()> {
         if let Some(other) = self.group.take_if(|known| known.key.as_str() != metadata.group) {
-            self.needs_bump |= other.take_unanswered();
+            self.needs_bump |= other.take_missing_response();
         }
         let coordinator = Arc::clone(&self.coordinator);
         let new = || Arc::new(Coordinator::of_group(&coordinator.cluster, &metadata.group));
@@ -374,8 +374,8 @@ impl TransactionalProducer {
 
     /// Prepares for the next transaction, under `next` if EndTxn has bumped the epoch.
     async fn finish(&mut self, next: Option<Identity>) {
-        self.needs_bump |= self.coordinator.take_unanswered();
-        self.needs_bump |= self.group.as_ref().is_some_and(|group| group.take_unanswered());
+        self.needs_bump |= self.coordinator.take_missing_response();
+        self.needs_bump |= self.group.as_ref().is_some_and(|group| group.take_missing_response());
         if let Some(next) = next {
             (self.identity, self.needs_bump) = (next, false);
         }

@@ -390,7 +390,7 @@ mod tests {
         assert!(walk(&two, 3, |_, _| ()).is_err(), "a record missing");
         assert!(walk(&[0x06, 7], 1, |_, _| ()).is_err(), "a length beyond the end");
         assert!(walk(&[0x01, 7], 1, |_, _| ()).is_err(), "a negative length");
-        assert!(walk(&[0x02, 7], 1, |_, _| ()).is_err(), "no room for a head");
+        assert!(walk(&[0x02, 7], 1, |_, _| ()).is_err(), "no space for a head");
     }
 
     #[test]

@@ -204,20 +204,20 @@ impl Client {
             .with_resources(vec![resource])
             .with_include_synonyms(with_synonyms);
         let ask = async || {
-            let answer = self.holder(of).await?.call(&request).await?;
+            let response = self.holder(of).await?.call(&request).await?;
             let unknown = ErrorCode::UnknownTopicOrPartition;
             if let ConfigResource::Topic(topic) = of
-                && answer.results.iter().any(|result| result.error_code == unknown.code())
+                && response.results.iter().any(|result| result.error_code == unknown.code())
                 && self.cluster().refresh(Scope::Existing(topic)).await.is_ok()
             {
                 // Another broker knows the topic, so this one lags and the request is retried.
                 return Err(Error::refused(of.about(), unknown));
             }
-            Ok(answer)
+            Ok(response)
         };
-        let answer = self.retry(|| of.about(), ask).await?;
+        let response = self.retry(|| of.about(), ask).await?;
         let mut configs = Vec::new();
-        for result in answer.results {
+        for result in response.results {
             of.check(result.error_code, result.error_message.as_deref())?;
             configs.extend(result.configs);
         }
@@ -265,8 +265,8 @@ impl Client {
                 ConfigResource::Broker(_) => self.holder(of).await?,
                 _ => self.cluster().controller().await?,
             };
-            let answer = connection.call(&request).await?;
-            answer.responses.iter().try_for_each(|resource| {
+            let response = connection.call(&request).await?;
+            response.responses.iter().try_for_each(|resource| {
                 of.check(resource.error_code, resource.error_message.as_deref())
             })
         })

@@ -119,8 +119,8 @@ impl Client {
 
     async fn groups_of(&self, broker: BrokerId) -> Result<Vec<GroupListing>> {
         let connection = self.cluster().connection(broker).await?;
-        let answer = connection.call(&ListGroupsRequest::default()).await?;
-        Error::check(answer.error_code, None, || groups_on(broker))?;
+        let response = connection.call(&ListGroupsRequest::default()).await?;
+        Error::check(response.error_code, None, || groups_on(broker))?;
         let told = |text: &StrBytes| (!text.is_empty()).then(|| text.to_string());
         let listing =
             |group: &kafka_protocol::messages::list_groups_response::ListedGroup| GroupListing {
@@ -130,7 +130,7 @@ impl Client {
                 protocol_type: group.protocol_type.to_string(),
                 coordinator: broker,
             };
-        Ok(answer.groups.iter().map(listing).collect())
+        Ok(response.groups.iter().map(listing).collect())
     }
 
     /// A group and its members. One that there is not is [`GroupDescription::is_missing`].
@@ -165,8 +165,8 @@ impl Client {
         let about = || About::from(format!("delete group {group}")).group(group);
         self.retry(about, async || {
             let (_, connection) = self.coordinator(group).await?;
-            let answer = connection.call(&request).await?;
-            let mut all = answer.results.iter();
+            let response = connection.call(&request).await?;
+            let mut all = response.results.iter();
             all.try_for_each(|deleted| Error::check(deleted.error_code, None, about))
         })
         .await
@@ -193,11 +193,11 @@ async fn describe_consumer(
     group: &str,
 ) -> Result<Option<GroupDescription>> {
     let request = ConsumerGroupDescribeRequest::default().with_group_ids(vec![group_id(group)]);
-    let answer = match connection.call(&request).await {
+    let response = match connection.call(&request).await {
         Err(Error::Unsupported { .. }) => return Ok(None),
         other => other?,
     };
-    let Some(found) = answer.groups.into_iter().next() else { return Ok(None) };
+    let Some(found) = response.groups.into_iter().next() else { return Ok(None) };
     if is_absent(found.error_code) {
         return Ok(None);
     }
@@ -282,8 +282,8 @@ async fn describe_classic(
     group: &str,
 ) -> Result<GroupDescription> {
     let request = DescribeGroupsRequest::default().with_groups(vec![group_id(group)]);
-    let answer = connection.call(&request).await?;
-    let found = answer.groups.into_iter().next();
+    let response = connection.call(&request).await?;
+    let found = response.groups.into_iter().next();
     let found = found.ok_or_else(|| Error::malformed("a response", "no group in the response"))?;
     let code = ErrorCode::try_from_code(found.error_code);
     if code != Some(ErrorCode::GroupIdNotFound) {

@@ -67,18 +67,18 @@ impl Client {
         let request =
             OffsetFetchRequest::default().with_group_id(group_id(group)).with_topics(topics);
         let what = || About::from(format!("offsets of group {group}")).group(group);
-        let answer = self
+        let response = self
             .retry(what, async || {
                 let (_, connection) = self.coordinator(group).await?;
                 let is_stable =
                     stable.is_some() && connection.version::<OffsetFetchRequest>()? >= 7;
-                let answer =
+                let response =
                     connection.call(&request.clone().with_require_stable(is_stable)).await?;
-                Error::check(answer.error_code, None, what).map(|()| answer)
+                Error::check(response.error_code, None, what).map(|()| response)
             })
             .await?;
         let mut committed = BTreeMap::new();
-        for topic in &answer.topics {
+        for topic in &response.topics {
             for partition in &topic.partitions {
                 let what = || commit_of(group, &topic.name, partition.partition_index);
                 Error::check(partition.error_code, None, what)?;
@@ -127,8 +127,8 @@ impl Client {
             .with_topics(topics);
         let about = || About::all("commit offsets for", offsets.keys()).group(group);
         self.retry(about, async || {
-            let answer = self.coordinator(group).await?.1.call(&request).await?;
-            answer.topics.iter().try_for_each(|topic| {
+            let response = self.coordinator(group).await?.1.call(&request).await?;
+            response.topics.iter().try_for_each(|topic| {
                 topic.partitions.iter().try_for_each(|partition| {
                     let what = || commit_of(group, &topic.name, partition.partition_index);
                     Error::check(partition.error_code, None, what)
@@ -160,9 +160,9 @@ impl Client {
             OffsetDeleteRequest::default().with_group_id(group_id(group)).with_topics(topics);
         let about = || About::all("delete committed offsets for", of.iter()).group(group);
         self.retry(about, async || {
-            let answer = self.coordinator(group).await?.1.call(&request).await?;
-            Error::check(answer.error_code, None, about)?;
-            answer.topics.iter().try_for_each(|topic| {
+            let response = self.coordinator(group).await?.1.call(&request).await?;
+            Error::check(response.error_code, None, about)?;
+            response.topics.iter().try_for_each(|topic| {
                 topic.partitions.iter().try_for_each(|partition| {
                     let what = || commit_of(group, &topic.name, partition.partition_index);
                     Error::check(partition.error_code, None, what)
@@ -257,8 +257,9 @@ impl Client {
         for (leader, wanted) in by_leader {
             let connection = self.cluster().connection(leader).await?;
             let request = list_request(&wanted, at).with_isolation_level(isolation.code());
-            let answer = connection.call(&self.cluster().with_epochs(request, &connection)).await?;
-            for topic in &answer.topics {
+            let response =
+                connection.call(&self.cluster().with_epochs(request, &connection)).await?;
+            for topic in &response.topics {
                 for partition in &topic.partitions {
                     let at = TopicPartition::new(topic.name.to_string(), partition.partition_index);
                     match ErrorCode::try_from_code(partition.error_code) {

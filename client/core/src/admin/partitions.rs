@@ -34,8 +34,8 @@ impl Client {
             .with_timeout_ms(millis(self.cluster().config.request_timeout));
         let about = || About::of("add partitions to", topic, None);
         self.retry(about, async || {
-            let answer = self.cluster().controller().await?.call(&request).await?;
-            answer.results.iter().try_for_each(|result| {
+            let response = self.cluster().controller().await?.call(&request).await?;
+            response.results.iter().try_for_each(|result| {
                 Error::check(result.error_code, result.error_message.as_deref(), about)
             })
         })
@@ -59,8 +59,8 @@ impl Client {
                 let request = DeleteRecordsRequest::default()
                     .with_topics(topics)
                     .with_timeout_ms(millis(self.cluster().config.request_timeout));
-                let answer = self.cluster().connection(leader).await?.call(&request).await?;
-                for topic in &answer.topics {
+                let response = self.cluster().connection(leader).await?.call(&request).await?;
+                for topic in &response.topics {
                     for partition in &topic.partitions {
                         let place =
                             TopicPartition::new(topic.name.to_string(), partition.partition_index);

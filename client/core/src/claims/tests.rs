@@ -59,7 +59,7 @@ where
     Case { name: R::NAME, response: R::RESPONSE, versions, decode: decode::<R::Response> }
 }
 
-/// It is no [`Api`], since its answer may come in another version.
+/// It is no [`Api`], since its response may come in another version.
 fn api_versions() -> Case {
     Case {
         name: "ApiVersions",

@@ -72,7 +72,7 @@ impl Session {
     async fn handshake(&self, writer: &mut Writer) -> Result<()> {
         let mechanism = StrBytes::from_static_str(self.sasl.mechanism());
         let request = SaslHandshakeRequest::default().with_mechanism(mechanism);
-        let response = writer.send(request, HANDSHAKE_VERSION).await?.answer().await?;
+        let response = writer.send(request, HANDSHAKE_VERSION).await?.response().await?;
         let message = match ErrorCode::try_from_code(response.error_code) {
             Some(ErrorCode::UnsupportedSaslMechanism) => {
                 format!("the listener supports only {}", mechanisms(&response))
@@ -86,7 +86,7 @@ impl Session {
     /// Sends one message and returns the broker's.
     async fn authenticate(&mut self, writer: &mut Writer, message: String) -> Result<Bytes> {
         let request = SaslAuthenticateRequest::default().with_auth_bytes(message.into());
-        let response = writer.send(request, self.version).await?.answer().await?;
+        let response = writer.send(request, self.version).await?.response().await?;
         let message = response.error_message.as_deref().map(printable);
         Error::check(response.error_code, message.as_deref(), || self.about())?;
         let lifetime_ms = u64::try_from(response.session_lifetime_ms).ok().filter(|ms| *ms > 0);

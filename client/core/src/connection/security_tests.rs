@@ -235,7 +235,7 @@ async fn an_expiring_session_is_renewed_with_a_new_token_until_one_is_rejected()
     // The broker closes the connection if a request comes in the middle of an exchange.
     let error = loop {
         let pipelined =
-            (0..4).map(|_| async { connection.submit(&request, Duration::ZERO)?.answer().await });
+            (0..4).map(|_| async { connection.submit(&request, Duration::ZERO)?.response().await });
         if let Err(error) = futures_util::future::try_join_all(pipelined).await {
             break error;
         }

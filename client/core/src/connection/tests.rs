@@ -42,7 +42,7 @@ impl Peer {
         self.0.write_all(&frame).await.unwrap();
     }
 
-    /// Answers the version request: only Metadata, versions 0 to 4.
+    /// Responds to the version request: only Metadata, versions 0 to 4.
     async fn negotiate(&mut self) {
         let (key, id) = self.request().await.unwrap();
         assert_eq!(key, 18);
@@ -67,11 +67,11 @@ async fn pair(config: Config) -> (Connection, Peer) {
     (connection.unwrap(), peer)
 }
 
-fn metadata_answer(controller: i32) -> Bytes {
+fn metadata_body(controller: i32) -> Bytes {
     let mut body = BytesMut::new();
-    let answer = MetadataResponse::default().with_controller_id(controller.into());
+    let response = MetadataResponse::default().with_controller_id(controller.into());
     assert_eq!(MetadataResponse::header_version(4), 0);
-    answer.encode(&mut body, 4).unwrap();
+    response.encode(&mut body, 4).unwrap();
     body.freeze()
 }
 
@@ -84,7 +84,7 @@ async fn a_broker_that_knows_no_keys_is_not_asked_for_any() {
 }
 
 #[tokio::test]
-async fn pipelined_answers_reach_the_request_they_belong_to() {
+async fn pipelined_responses_reach_the_request_they_belong_to() {
     let (connection, mut peer) = pair(Config::default()).await;
     assert_eq!(connection.version::<MetadataRequest>().unwrap(), 4);
     let request = MetadataRequest::default();
@@ -93,10 +93,10 @@ async fn pipelined_answers_reach_the_request_they_belong_to() {
     for controller in 0..3 {
         let (key, id) = peer.request().await.unwrap();
         assert_eq!(key, MetadataRequest::KEY);
-        peer.send(id, &metadata_answer(controller)).await;
+        peer.send(id, &metadata_body(controller)).await;
     }
     for (controller, pending) in (0..3).zip(pending) {
-        assert_eq!(pending.answer().await.unwrap().controller_id.0, controller);
+        assert_eq!(pending.response().await.unwrap().controller_id.0, controller);
     }
 }
 
@@ -108,7 +108,7 @@ async fn when_the_connection_dies_every_waiter_and_every_later_caller_is_told_wh
         (0..3).map(|_| connection.submit(&request, Duration::ZERO).unwrap()).collect();
     peer.0.write_all(&i32::MAX.to_be_bytes()).await.unwrap();
     for pending in pending {
-        let error = pending.answer().await.unwrap_err();
+        let error = pending.response().await.unwrap_err();
         assert!(matches!(error, Error::Disconnected { .. }) && error.is_retriable());
         assert!(error.to_string().contains("2147483647"), "{error}");
     }
@@ -118,16 +118,16 @@ async fn when_the_connection_dies_every_waiter_and_every_later_caller_is_told_wh
 }
 
 #[tokio::test]
-async fn an_answer_to_nothing_ends_the_connection() {
+async fn a_response_to_nothing_ends_the_connection() {
     let (connection, mut peer) = pair(Config::default()).await;
     let pending = connection.submit(&MetadataRequest::default(), Duration::ZERO).unwrap();
-    peer.send(4711, &metadata_answer(0)).await;
-    let error = pending.answer().await.unwrap_err();
+    peer.send(4711, &metadata_body(0)).await;
+    let error = pending.response().await.unwrap_err();
     assert!(error.to_string().contains("unknown correlation id"), "{error}");
 }
 
 #[tokio::test]
-async fn a_request_that_is_not_answered_in_time_gives_the_connection_up() {
+async fn a_request_without_a_response_in_time_gives_the_connection_up() {
     let config = Config { request_timeout: Duration::from_millis(20), ..Config::default() };
     let (connection, _peer) = pair(config).await;
     let error = connection.call(&MetadataRequest::default()).await.unwrap_err();
@@ -144,7 +144,7 @@ async fn a_throttle_delays_the_next_request_and_extends_its_timeout() {
     let mut body = BytesMut::new();
     MetadataResponse::default().with_throttle_time_ms(300_000).encode(&mut body, 4).unwrap();
     peer.send(id, &body).await;
-    first.answer().await.unwrap();
+    first.response().await.unwrap();
 
     tokio::time::pause();
     let mut second = pin!(connection.call(&request));
@@ -153,7 +153,7 @@ async fn a_throttle_delays_the_next_request_and_extends_its_timeout() {
     tokio::time::advance(Duration::from_secs(100)).await;
     tokio::time::resume();
     let (_, id) = peer.request().await.unwrap();
-    peer.send(id, &metadata_answer(3)).await;
+    peer.send(id, &metadata_body(3)).await;
     assert_eq!(second.await.unwrap().controller_id.0, 3);
 
     tokio::time::pause();
@@ -183,13 +183,13 @@ async fn a_request_the_broker_does_not_know_is_refused_by_name() {
 }
 
 #[tokio::test]
-async fn an_answer_that_claims_more_than_it_holds_is_refused_by_name() {
+async fn a_response_that_claims_more_than_it_holds_is_refused_by_name() {
     let (connection, mut peer) = pair(Config::default()).await;
     let pending = connection.submit(&MetadataRequest::default(), Duration::ZERO).unwrap();
     let (_, id) = peer.request().await.unwrap();
     // A throttle time and 2^31 - 1 brokers: decoded, they would take 200 GB.
     peer.send(id, &[0, 0, 0, 0, 0x7f, 0xff, 0xff, 0xff]).await;
-    let error = pending.answer().await.unwrap_err();
+    let error = pending.response().await.unwrap_err();
     assert!(matches!(error, Error::Malformed { .. }), "{error}");
     assert!(error.to_string().contains("Metadata: brokers at byte 12"), "{error}");
     assert!(connection.is_alive(), "the frames are sound");

@@ -36,11 +36,11 @@ impl Writer {
         request: R,
         version: i16,
     ) -> Result<Pending<R>> {
-        let (id, answer) = self.shared.expect_answer()?;
+        let (id, response) = self.shared.expect_response()?;
         let frame = encode(&request, version, id, &self.shared.client_id)?;
         // The reader notices a failure too, and may find its cause in a TLS alert.
         let _ = write_all(&mut self.stream, &[frame]).await;
-        Ok(Pending::new(&self.shared, answer, version, self.timeout))
+        Ok(Pending::new(&self.shared, response, version, self.timeout))
     }
 
     /// Writes the queued requests until the connection ends. An idle connection re-authenticates before its next request.

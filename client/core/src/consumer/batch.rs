@@ -35,7 +35,7 @@ impl std::fmt::Display for TopicPartition {
 #[derive(Debug)]
 pub struct RecordBatch {
     pub(super) place: TopicPartition,
-    /// Records below are not wanted: brokers answer with whole batches.
+    /// Records below are not wanted: brokers respond with whole batches.
     pub(super) from: i64,
     pub(super) batch: Batch,
     /// Set once records are taken one by one, which moves `from`.

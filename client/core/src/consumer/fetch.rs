@@ -114,10 +114,10 @@ impl Consumer {
             self.start_fetching();
         }
         self.plan_due(now);
-        // Waiting for room avoids a small Fetch after each batch that the application takes.
+        // Waiting for buffer space avoids a small Fetch after each batch that the application takes.
         let limit = self.config.prefetch_bytes_max;
-        let room = usize::try_from(self.config.bytes_max).unwrap_or(0).min(limit / 2);
-        let is_full = self.buffer.ready_bytes >= (limit - room).max(1);
+        let fetch_bytes = usize::try_from(self.config.bytes_max).unwrap_or(0).min(limit / 2);
+        let is_full = self.buffer.ready_bytes >= (limit - fetch_bytes).max(1);
         while !is_full && let Some((broker, channel)) = self.fetcher.sources.take_ready() {
             self.ask(broker, channel);
             self.survey_if_aged();
@@ -166,14 +166,14 @@ impl Consumer {
             ..=1 => EMPTY_WAIT_MAX,
             _ => WAIT_MAX,
         };
-        let room = config.prefetch_bytes_max.saturating_sub(self.buffer.ready_bytes).max(1);
+        let free_bytes = config.prefetch_bytes_max.saturating_sub(self.buffer.ready_bytes).max(1);
         let partitions = channel.session.len();
         let span = logging::debug_span!("fetch", broker = broker.0, partitions);
         let fetch = Fetch {
             broker,
             wait: config.wait_max.min(wait_limit),
             bytes_min: config.bytes_min,
-            bytes_max: config.bytes_max.min(i32::try_from(room).unwrap_or(i32::MAX)),
+            bytes_max: config.bytes_max.min(i32::try_from(free_bytes).unwrap_or(i32::MAX)),
             partition_bytes_max: config.partition_bytes_max,
             isolation: config.isolation,
             rack: config.rack.clone().unwrap_or_default(),

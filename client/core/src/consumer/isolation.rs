@@ -1,6 +1,6 @@
 //! What a consumer sees of transactions (KIP-98).
 //!
-//! A broker that is asked for committed records answers up to the first transaction that is still open, with everything that is
+//! A broker that is asked for committed records responds up to the first transaction that is still open, with everything that is
 //! there and the list of aborted transactions that it holds; the client leaves those out.
 
 use std::collections::HashSet;
@@ -30,7 +30,7 @@ impl Isolation {
     }
 }
 
-/// The aborted transactions in one answer for one partition.
+/// The aborted transactions in one response for one partition.
 #[derive(Debug, Default)]
 pub(super) struct Aborted {
     /// First offset and producer of those whose first batch has yet to come, the next one last.
@@ -48,7 +48,7 @@ impl Aborted {
         Self { ahead, open: HashSet::new() }
     }
 
-    /// Whether `batch`, the next one of the answer, was aborted.
+    /// Whether `batch`, the next one of the response, was aborted.
     pub(super) fn has(&mut self, batch: &Batch) -> bool {
         while let Some((_, producer)) =
             self.ahead.pop_if(|(first_offset, _)| *first_offset < batch.end_offset)

@@ -185,7 +185,7 @@ impl Stream for PartitionStreams {
 struct Driver {
     consumer: Consumer,
     new: mpsc::Sender<Result<PartitionStream>>,
-    /// Notified when a stream has room, seeks or is dropped.
+    /// Notified when a stream has space, seeks or is dropped.
     wake: Arc<Notify>,
     /// When the streams of these partitions were dropped.
     dropped: BTreeMap<TopicPartition, Instant>,

@@ -1,4 +1,4 @@
-//! What a broker was asked when it refused, or did not answer.
+//! What a broker was asked when it refused, or did not respond.
 
 use crate::TopicPartition;
 

@@ -63,7 +63,7 @@ fn a_record_that_is_too_large_tells_where_it_was_to_go() {
 }
 
 #[tokio::test]
-async fn what_is_asked_of_a_partition_names_it_when_nobody_answers() {
+async fn what_is_asked_of_a_partition_names_it_when_nobody_responds() {
     fn check<T>(what: &str, result: Result<T>) {
         let Err(error) = result else { panic!("{what}: there is no broker") };
         assert!(matches!(error, Error::Unreachable { .. }), "{what}: {error}");
@@ -88,7 +88,7 @@ async fn what_is_asked_of_a_partition_names_it_when_nobody_answers() {
 }
 
 #[test]
-fn a_lost_or_late_answer_says_what_was_asked() {
+fn a_lost_or_late_response_says_what_was_asked() {
     let about = || About::from("offsets of t-3").place("t", 3);
     let late = Error::Timeout { about: None, what: "ListOffsets", after: Duration::from_secs(1) };
     let lost = Error::Disconnected { about: None, broker: "b:1".into(), reason: "reset".into() };

@@ -1,8 +1,8 @@
 //! Looks for a key in every partition of a topic, and merges what they hold.
 //!
 //! Invariants:
-//! - A key is reported missing or deleted only after every partition has answered.
-//! - At most [`IN_FLIGHT_MAX`] requests are in flight to each broker, and one merged answer is kept.
+//! - A key is reported missing or deleted only after every partition has responded.
+//! - At most [`IN_FLIGHT_MAX`] requests are in flight to each broker, and one merged response is kept.
 //!
 //! Not here: a request to one partition (`keys.rs`), the merge order ([`key_search`]).
 
@@ -31,12 +31,12 @@ pub struct KeySearch {
     /// The records of the key, newest first. `partition` and `high_watermark` are those of the first record's
     /// partition; without records, those of the named partition or else of the key's murmur2 partition.
     pub answer: KeyAnswer,
-    /// How many partitions answered.
+    /// How many partitions responded.
     pub searched: usize,
     /// Other partitions that hold a record or tombstone of the key, in ascending order. Kafka does not order
     /// records across partitions, so the newest was chosen by timestamp.
     pub other_partitions: Vec<i32>,
-    /// Partitions that did not answer, in ascending order, and why. They may hold a newer record.
+    /// Partitions that did not respond, in ascending order, and why. They may hold a newer record.
     pub unavailable: Vec<(i32, Error)>,
 }
 
@@ -52,7 +52,7 @@ impl KeySearch {
     }
 }
 
-/// What a search does when a value was found and some partitions do not answer.
+/// What a search does when a value was found and some partitions do not respond.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum OnUnavailable {
     /// Retry until the request timeout, then fail.
@@ -70,8 +70,8 @@ struct Search {
     topic: Arc<Topic>,
     /// The largest partition count that a broker has reported. The cached metadata may be older.
     partition_count: usize,
-    /// The high watermark of each partition that has answered.
-    answered: BTreeMap<i32, i64>,
+    /// The high watermark of each partition that has responded.
+    responded: BTreeMap<i32, i64>,
     holders: BTreeSet<i32>,
     /// The last error of each partition that has had one.
     errors: BTreeMap<i32, Error>,
@@ -91,7 +91,7 @@ impl Search {
             deadline,
             topic,
             partition_count: 0,
-            answered: BTreeMap::new(),
+            responded: BTreeMap::new(),
             holders: BTreeSet::new(),
             errors: BTreeMap::new(),
             records: Vec::new(),
@@ -100,7 +100,7 @@ impl Search {
 
     fn add(&mut self, Reply { answer, partition_count }: Reply) {
         self.partition_count = self.partition_count.max(partition_count);
-        self.answered.insert(answer.partition, answer.high_watermark);
+        self.responded.insert(answer.partition, answer.high_watermark);
         if !answer.records.is_empty() {
             self.holders.insert(answer.partition);
             let known = std::mem::take(&mut self.records);
@@ -108,12 +108,12 @@ impl Search {
         }
     }
 
-    /// The partitions that have not answered.
+    /// The partitions that have not responded.
     fn pending(&self) -> impl Iterator<Item = i32> {
         // Of those that only a broker knows of, one stands for all: its count is not a bound.
         let known = self.topic.partitions.len();
         let count = known + usize::from(self.partition_count > known);
-        (0..).take(count).filter(|number| !self.answered.contains_key(number))
+        (0..).take(count).filter(|number| !self.responded.contains_key(number))
     }
 
     fn may_end_early(&self) -> bool {
@@ -132,7 +132,7 @@ impl Search {
     /// The result so far.
     ///
     /// # Errors
-    /// That of the first partition that has not answered, unless the search may end early.
+    /// That of the first partition that has not responded, unless the search may end early.
     fn finish(self) -> Result<KeySearch> {
         let why = |number| {
             let about = about(&self.topic.name, Some(number));
@@ -148,10 +148,10 @@ impl Search {
             Some(newest) => newest.partition,
             None => Partitioner::Murmur2.partition(&self.query.bytes, count),
         };
-        let high_watermark = self.answered.get(&partition).copied().unwrap_or(0);
+        let high_watermark = self.responded.get(&partition).copied().unwrap_or(0);
         Ok(KeySearch {
             answer: KeyAnswer { partition, high_watermark, records: self.records, next: None },
-            searched: self.answered.len(),
+            searched: self.responded.len(),
             other_partitions: self
                 .holders
                 .into_iter()
@@ -205,14 +205,14 @@ impl Client {
         search.finish()
     }
 
-    /// Asks each partition that has not answered, once. Brokers are asked independently of each other.
+    /// Asks each partition that has not responded, once. Brokers are asked independently of each other.
     ///
     /// # Errors
     /// The first one that is not retriable.
     async fn ask_pending(&self, search: &mut Search) -> Result<()> {
         let mut by_leader: BTreeMap<Option<BrokerId>, Vec<usize>> = BTreeMap::new();
         for (index, placed) in search.topic.partitions.iter().enumerate() {
-            if !search.answered.contains_key(&placed.number) {
+            if !search.responded.contains_key(&placed.number) {
                 by_leader.entry(placed.leader).or_default().push(index);
             }
         }
@@ -307,7 +307,7 @@ mod tests {
     }
 
     #[test]
-    fn without_every_answer_only_a_value_is_reported_and_only_with_a_warning() {
+    fn without_every_response_only_a_value_is_reported_and_only_with_a_warning() {
         let value = || vec![reply(0, &[(5, Some("a"))])];
         let warning = finished(OnUnavailable::Report, value()).unwrap().warning().unwrap();
         assert_eq!(warning, "partition 1 did not respond and may hold a newer record");

@@ -1,6 +1,6 @@
 //! The messages of jangbu's own API 10000, as `server/base/proto/get.proto` has them, and their bounds.
 //!
-//! Invariant: an answer is decoded only once it is known to hold no more than [`ELEMENTS_MAX`] records and headers.
+//! Invariant: a response is decoded only once it is known to hold no more than [`ELEMENTS_MAX`] records and headers.
 
 use bytes::Bytes;
 use jangbu_wire::protobuf::count_keys;
@@ -10,10 +10,10 @@ use prost::Message;
 
 use crate::{Error, Result};
 
-/// Records and headers of one answer.
+/// Records and headers of one response.
 const ELEMENTS_MAX: usize = 1 << 16;
 
-/// Decodes an answer.
+/// Decodes a response.
 ///
 /// # Errors
 /// [`Error::Malformed`].
@@ -36,7 +36,7 @@ mod tests {
 
     use super::*;
 
-    fn answer(records: usize, headers: usize) -> Bytes {
+    fn response(records: usize, headers: usize) -> Bytes {
         let header = Header { name: "h".into(), value: None };
         let record = KeyRecord {
             key: "k".into(),
@@ -49,12 +49,12 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_with_more_than_it_may_hold_is_refused_before_it_is_decoded() {
-        assert_eq!(count_keys(&answer(3, 2)), Some(9));
-        assert_eq!(decode(answer(3, 2)).unwrap().records.len(), 3);
-        assert!(decode(answer(1, ELEMENTS_MAX - 1)).is_ok());
-        assert!(decode(answer(1, ELEMENTS_MAX)).is_err());
-        assert!(decode(answer(ELEMENTS_MAX + 1, 0)).is_err());
+    fn a_response_with_more_than_it_may_hold_is_refused_before_it_is_decoded() {
+        assert_eq!(count_keys(&response(3, 2)), Some(9));
+        assert_eq!(decode(response(3, 2)).unwrap().records.len(), 3);
+        assert!(decode(response(1, ELEMENTS_MAX - 1)).is_ok());
+        assert!(decode(response(1, ELEMENTS_MAX)).is_err());
+        assert!(decode(response(ELEMENTS_MAX + 1, 0)).is_err());
     }
 
     proptest! {

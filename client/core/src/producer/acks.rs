@@ -7,7 +7,7 @@ use crate::Error;
 
 /// Who has a record before it counts as written: Kafka's `acks`.
 ///
-/// jangbu answers [`Acks::Leader`] only when the record is on the disks of a majority, like [`Acks::All`].
+/// jangbu acknowledges [`Acks::Leader`] only when the record is on the disks of a majority, like [`Acks::All`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub enum Acks {
     /// Every replica in sync.

@@ -1,6 +1,6 @@
-//! The answer to records: one completion for all records of a batch, shared by those who wait for any of them.
+//! The result of records: one completion for all records of a batch, shared by those who wait for any of them.
 //!
-//! Invariant: a completion is answered once. When its batch is dropped without an answer, that is [`Error::Closed`].
+//! Invariant: a completion gets its result once. When its batch is dropped without a result, that is [`Error::Closed`].
 
 use std::future::Future;
 use std::pin::Pin;
@@ -85,7 +85,7 @@ impl Placed {
 /// What a batch and its waiters share.
 #[derive(Debug, Default)]
 struct Completion {
-    answer: OnceLock<Result<Placed>>,
+    result: OnceLock<Result<Placed>>,
     wakers: Mutex<Vec<Option<Waker>>>,
 }
 
@@ -94,22 +94,22 @@ impl Completion {
         self.wakers.lock().expect("no code panics while it holds this lock")
     }
 
-    fn answer(&self, answer: Result<Placed>) {
-        if self.answer.set(answer).is_ok() {
+    fn complete(&self, result: Result<Placed>) {
+        if self.result.set(result).is_ok() {
             let wakers = std::mem::take(&mut *self.wakers());
             wakers.into_iter().flatten().for_each(Waker::wake);
         }
     }
 
-    /// The answer, or `context` is woken when it is there. `slot` is this waiter's place.
+    /// The result, or `context` is woken when it is there. `slot` is this waiter's place.
     fn poll(&self, slot: &mut Option<usize>, context: &Context<'_>) -> Poll<Result<Placed>> {
-        if let Some(answer) = self.answer.get() {
-            return Poll::Ready(answer.clone());
+        if let Some(result) = self.result.get() {
+            return Poll::Ready(result.clone());
         }
         let mut wakers = self.wakers();
-        // It is answered before the wakers are taken, so it is seen here or the waker is woken.
-        if let Some(answer) = self.answer.get() {
-            return Poll::Ready(answer.clone());
+        // The result is set before the wakers are taken, so it is seen here or the waker is woken.
+        if let Some(result) = self.result.get() {
+            return Poll::Ready(result.clone());
         }
         let waker = Some(context.waker().clone());
         match *slot {
@@ -128,34 +128,34 @@ impl Completion {
 pub(super) struct Promise(Arc<Completion>);
 
 impl Promise {
-    /// The answer to the record at `index`.
+    /// The result of the record at `index`.
     pub(super) fn delivery(&self, index: i32) -> Delivery {
         Delivery { completion: Arc::clone(&self.0), index, slot: None }
     }
 
     /// Tells where the batch begins.
     pub(super) fn deliver(self, partition: i32, base: Option<i64>) {
-        self.0.answer(Ok(Placed { partition, base, parts: None }));
+        self.0.complete(Ok(Placed { partition, base, parts: None }));
     }
 
     /// Tells what became of each part of it: there is one at least.
     pub(super) fn deliver_parts(&self, partition: i32, parts: Vec<Part>) {
-        self.0.answer(Ok(Placed { partition, base: None, parts: Some(parts.into()) }));
+        self.0.complete(Ok(Placed { partition, base: None, parts: Some(parts.into()) }));
     }
 
     /// Tells why it was given up.
     pub(super) fn fail(&self, error: &Error) {
-        self.0.answer(Err(error.clone()));
+        self.0.complete(Err(error.clone()));
     }
 }
 
 impl Drop for Promise {
     fn drop(&mut self) {
-        self.0.answer(Err(Error::Closed));
+        self.0.complete(Err(Error::Closed));
     }
 }
 
-/// The answer to one record, to be awaited.
+/// The result of one record, to be awaited.
 #[derive(Debug)]
 pub struct Delivery {
     completion: Arc<Completion>,
@@ -174,13 +174,13 @@ impl Future for Delivery {
     }
 }
 
-/// The answer to records that were sent together, to be awaited: where they are, part by part in the order in
+/// The result of records that were sent together, to be awaited: where they are, part by part in the order in
 /// which they were given. An error is the first that a part met with; other parts may have been written.
 #[derive(Debug, Default)]
 pub struct BatchDelivery {
     parts: Vec<(Delivery, usize)>,
-    /// How many of them are answered.
-    answered: usize,
+    /// How many of them are completed.
+    completed: usize,
     written: Vec<DeliveredRange>,
 }
 
@@ -202,11 +202,11 @@ impl Future for BatchDelivery {
     type Output = Result<Vec<DeliveredRange>>;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
-        let Self { parts, answered, written } = &mut *self;
-        while let Some((delivery, count)) = parts.get_mut(*answered) {
+        let Self { parts, completed, written } = &mut *self;
+        while let Some((delivery, count)) = parts.get_mut(*completed) {
             let placed = ready!(delivery.completion.poll(&mut delivery.slot, context))?;
             placed.tell(delivery.index, *count, written)?;
-            *answered += 1;
+            *completed += 1;
         }
         Poll::Ready(Ok(std::mem::take(written)))
     }
@@ -222,7 +222,7 @@ mod tests {
     use crate::Error;
 
     #[test]
-    fn one_answer_reaches_every_record_with_its_own_offset() {
+    fn one_result_reaches_every_record_with_its_own_offset() {
         let promise = Promise::default();
         let (mut first, mut third) = (pin!(promise.delivery(0)), pin!(promise.delivery(2)));
         let mut context = Context::from_waker(Waker::noop());
@@ -248,17 +248,17 @@ mod tests {
         let mut context = Context::from_waker(Waker::noop());
         let offsets =
             deliveries.into_iter().map(|delivery| match pin!(delivery).poll(&mut context) {
-                Poll::Ready(answer) => answer.map_or(Some(-1), |delivered| delivered.offset),
-                Poll::Pending => panic!("it is answered"),
+                Poll::Ready(result) => result.map_or(Some(-1), |delivered| delivered.offset),
+                Poll::Pending => panic!("it is completed"),
             });
         let expected = [Some(10), Some(11), Some(50), None, None, Some(-1)];
         assert_eq!(offsets.collect::<Vec<_>>(), expected);
         let run = |first_offset, count| DeliveredRange { partition: 0, first_offset, count };
         let expected = [run(Some(11), 1), run(Some(50), 1), run(None, 2)];
-        let answer = pin!(some).poll(&mut context);
-        assert!(matches!(answer, Poll::Ready(Ok(written)) if written == expected));
-        let answer = pin!(all).poll(&mut context);
-        assert!(matches!(answer, Poll::Ready(Err(Error::Closed))), "one of them is refused");
+        let result = pin!(some).poll(&mut context);
+        assert!(matches!(result, Poll::Ready(Ok(written)) if written == expected));
+        let result = pin!(all).poll(&mut context);
+        assert!(matches!(result, Poll::Ready(Err(Error::Closed))), "one of them is refused");
     }
 
     #[test]
@@ -266,8 +266,8 @@ mod tests {
         let promise = Promise::default();
         let delivery = pin!(promise.delivery(0));
         drop(promise);
-        let answer = delivery.poll(&mut Context::from_waker(Waker::noop()));
-        assert!(matches!(answer, Poll::Ready(Err(Error::Closed))));
+        let result = delivery.poll(&mut Context::from_waker(Waker::noop()));
+        assert!(matches!(result, Poll::Ready(Err(Error::Closed))));
     }
 
     #[test]
@@ -282,7 +282,7 @@ mod tests {
         let run =
             |partition, first_offset, count| DeliveredRange { partition, first_offset, count };
         let expected = [run(0, Some(100), 2), run(1, None, 1), run(0, Some(102), 1)];
-        let answer = pin!(all).poll(&mut Context::from_waker(Waker::noop()));
-        assert!(matches!(answer, Poll::Ready(Ok(written)) if written == expected));
+        let result = pin!(all).poll(&mut Context::from_waker(Waker::noop()));
+        assert!(matches!(result, Poll::Ready(Ok(written)) if written == expected));
     }
 }

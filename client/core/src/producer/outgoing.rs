@@ -22,9 +22,9 @@ pub(super) struct Batch {
     content: Content,
     /// What is to be sent behind `content`, of a batch that was too large.
     later: VecDeque<Builder>,
-    /// What became of the parts that are answered, and how many records they have.
+    /// What became of the parts that are completed, and how many records they have.
     parts: Vec<Part>,
-    answered: i32,
+    completed: i32,
     /// How many of those are in the log.
     written: i32,
     /// Where it goes, once it is sent in parts.
@@ -40,7 +40,7 @@ pub(super) struct Batch {
     pub(super) is_abandoned: bool,
     /// Whether it was in a request that was too large, and shares none any more.
     pub(super) needs_own_request: bool,
-    /// Why the last attempt that was answered failed.
+    /// Why the last completed attempt failed.
     pub(super) refused: Option<Arc<Error>>,
 }
 
@@ -100,7 +100,7 @@ impl Batch {
             content: Content::Open(Builder::within(memory)),
             later: VecDeque::new(),
             parts: Vec::new(),
-            answered: 0,
+            completed: 0,
             written: 0,
             partition: -1,
             promise: Promise::default(),
@@ -122,7 +122,7 @@ impl Batch {
         }
     }
 
-    /// Appends a record. Returns who answers for it, and its place.
+    /// Appends a record. Returns its completion, and its place.
     pub(super) fn push(
         &mut self,
         record: &Record,
@@ -138,7 +138,7 @@ impl Batch {
         (&self.promise, index)
     }
 
-    /// How many records are yet to be answered.
+    /// How many records are yet to be completed.
     pub(super) fn count(&self) -> i32 {
         self.part_count() + self.later.iter().map(Builder::count).sum::<i32>()
     }
@@ -234,8 +234,8 @@ impl Batch {
         if let Err(error) = &base {
             outcome.error.get_or_insert_with(|| error.clone());
         }
-        self.parts.push(Part { first: self.answered, base: base.map_err(Arc::new) });
-        self.answered += count;
+        self.parts.push(Part { first: self.completed, base: base.map_err(Arc::new) });
+        self.completed += count;
         (self.in_doubt, self.refused, self.attempts) = (false, None, 0);
         let next = self.later.pop_front();
         let has_next = next.is_some();
@@ -259,7 +259,7 @@ impl Batch {
         }
     }
 
-    /// The same for one whose parts are all answered.
+    /// The same for one whose parts are all completed.
     pub(super) fn deliver_parts(self, outcome: &mut Outcome) {
         if !self.is_abandoned {
             let written = usize::try_from(self.written).unwrap_or(0);
@@ -291,7 +291,7 @@ impl Batch {
         if self.parts.is_empty() {
             self.promise.fail(error);
         } else {
-            let rest = Part { first: self.answered, base: Err(Arc::new(error.clone())) };
+            let rest = Part { first: self.completed, base: Err(Arc::new(error.clone())) };
             let parts = self.parts.iter().cloned().chain([rest]).collect();
             self.promise.deliver_parts(self.partition, parts);
         }
@@ -299,7 +299,7 @@ impl Batch {
 
     /// How many records it was made of.
     pub(super) fn records(&self) -> usize {
-        usize::try_from(self.answered + self.count()).unwrap_or(0)
+        usize::try_from(self.completed + self.count()).unwrap_or(0)
     }
 }
 

@@ -2,14 +2,14 @@
 //!
 //! ```text
 //!            seal              take               acknowledged
-//!  open ───────────► ready ───────────► in flight ────────────► answered
+//!  open ───────────► ready ───────────► in flight ────────────► completed
 //!                      ▲                    │ failed, may work later
 //!                      └──── settle ◄───────┘  (waits until nothing of the partition is in flight)
 //! ```
 //!
 //! Invariants:
 //! - A batch keeps its sequence and bytes over all attempts, so that the broker recognises it.
-//! - After a failure nothing of the partition is sent until all its answers are in; then the failed
+//! - After a failure nothing of the partition is sent until all its responses are in; then the failed
 //!   batches go first, in their order.
 //! - Until an identity's first batch is acknowledged there is one in flight: Kafka takes any first
 //!   sequence of a producer it does not know, so the second batch could get in before the first.
@@ -18,7 +18,7 @@
 //! - A batch is split or given up for its size only if the refusal was its own, and not that of a request which it shared.
 //! - A batch that is too large for the broker goes in parts, and nothing behind it before its last part is acknowledged.
 //! - Whoever waits for a batch is told at its deadline, also while it is in flight. The batch stays there until
-//!   its answer says whether it has left a gap.
+//!   its response says whether it has left a gap.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -53,7 +53,7 @@ pub(super) struct Queue {
     pub(super) obstacle: Option<Error>,
     /// Batches are closed at this size, since larger ones were refused.
     pub(super) bytes_max: usize,
-    /// Ids of batches that have been answered for good.
+    /// Ids of batches that have their final result.
     pub(super) ended: Vec<u64>,
 }
 
@@ -75,7 +75,7 @@ enum Gap {
 
 /// What became of a batch that was sent.
 #[derive(Debug)]
-pub(super) enum Answer {
+pub(super) enum BatchResponse {
     /// It is in the log.
     Acknowledged(Option<i64>),
     /// It is not, but may be later. `in_doubt`: nobody knows whether it is in the log.
@@ -90,7 +90,7 @@ pub(super) enum Answer {
     Refused(Error),
 }
 
-impl Answer {
+impl BatchResponse {
     /// Names the broker in the error.
     pub(super) fn at(self, address: &str) -> Self {
         match self {
@@ -149,7 +149,7 @@ impl Queue {
         }
     }
 
-    /// Whether answers must come in before anything else is sent.
+    /// Whether responses must come in before anything else is sent.
     pub(super) fn is_blocked(&self) -> bool {
         let is_waiting = !self.failed.is_empty()
             || self.gap.is_some()
@@ -214,7 +214,7 @@ impl Queue {
         }
     }
 
-    /// Gives up the identity. Only abandoned batches may be left; their answers are ignored.
+    /// Gives up the identity. Only abandoned batches may be left; their responses are ignored.
     pub(super) fn restart(&mut self, outcome: &mut Outcome) {
         for batch in self.in_flight.drain(..) {
             batch.fail(&Error::Closed, outcome);
@@ -246,7 +246,7 @@ impl Queue {
         if self.failed.is_empty() {
             return;
         }
-        assert!(self.in_flight.is_empty(), "batches are sent again after all answers are in");
+        assert!(self.in_flight.is_empty(), "batches are sent again after all responses are in");
         self.failed.sort_by_key(|batch| batch.id);
         for batch in self.failed.drain(..).rev() {
             self.ready.push_front(batch);
@@ -279,21 +279,21 @@ impl Queue {
         }
     }
 
-    /// Files the answer to `batch`, which was in flight.
+    /// Files the response to `batch`, which was in flight.
     pub(super) fn file(
         &mut self,
         mut batch: Batch,
-        answer: Answer,
+        response: BatchResponse,
         limits: &Limits,
         outcome: &mut Outcome,
     ) {
         // Batches that have not been sent yet wait for the same reason.
-        self.obstacle = match &answer {
-            Answer::TryAgain { error, .. } => Some(error.clone()),
+        self.obstacle = match &response {
+            BatchResponse::TryAgain { error, .. } => Some(error.clone()),
             _ => None,
         };
-        match answer {
-            Answer::TooLarge(error) if !batch.is_abandoned && !batch.is_alone() => {
+        match response {
+            BatchResponse::TooLarge(error) if !batch.is_abandoned && !batch.is_alone() => {
                 match batch.split(self.partition) {
                     Some(bytes) => {
                         self.bytes_max = self.bytes_max.min(bytes);
@@ -302,43 +302,45 @@ impl Queue {
                     None => self.give_up(batch, &error, outcome),
                 }
             }
-            Answer::Acknowledged(base) if batch.is_split() => {
+            BatchResponse::Acknowledged(base) if batch.is_split() => {
                 self.failures = 0;
                 self.go_on(batch, Ok(base), outcome);
             }
-            Answer::TooLarge(error) | Answer::Refused(error) if batch.is_split() => {
+            BatchResponse::TooLarge(error) | BatchResponse::Refused(error) if batch.is_split() => {
                 // What was sent behind it counts on its records.
                 self.leave_gap(&batch);
                 let error = self.rejected(&batch, error, limits);
                 self.go_on(batch, Err(error), outcome);
             }
-            Answer::Acknowledged(base) => {
+            BatchResponse::Acknowledged(base) => {
                 self.failures = 0;
                 self.acknowledged = self.acknowledged.max(Some(batch.id));
                 self.ended.push(batch.id);
                 batch.deliver(self.partition, base, outcome);
             }
-            Answer::TryAgain { error, in_doubt } => {
+            BatchResponse::TryAgain { error, in_doubt } => {
                 batch.in_doubt |= in_doubt;
                 self.try_again(batch, &error, limits, outcome);
             }
-            Answer::RequestTooLarge(error) => {
+            BatchResponse::RequestTooLarge(error) => {
                 batch.needs_own_request = true;
                 self.try_again(batch, &error, limits, outcome);
             }
-            Answer::OutOfOrder(error) if self.misses_one_before(&batch) => {
+            BatchResponse::OutOfOrder(error) if self.misses_one_before(&batch) => {
                 self.try_again(batch, &error, limits, outcome);
             }
             // The broker has forgotten this producer. A batch that is surely not in the log can be
             // sent under a new identity. One that may be there could be written twice, and one that
             // has been overtaken would come too late.
-            Answer::OutOfOrder(error)
+            BatchResponse::OutOfOrder(error)
                 if !batch.in_doubt && self.acknowledged.is_none_or(|id| id < batch.id) =>
             {
                 self.leave_gap(&batch);
                 self.try_again(batch, &error, limits, outcome);
             }
-            Answer::OutOfOrder(error) | Answer::TooLarge(error) | Answer::Refused(error) => {
+            BatchResponse::OutOfOrder(error)
+            | BatchResponse::TooLarge(error)
+            | BatchResponse::Refused(error) => {
                 let error = self.rejected(&batch, error, limits);
                 self.give_up(batch, &error, outcome);
             }
@@ -457,7 +459,7 @@ impl Queue {
         }
     }
 
-    /// After a batch was given up and all answers are in: what follows starts again under a new
+    /// After a batch was given up and all responses are in: what follows starts again under a new
     /// identity, except what may already be in the log.
     pub(super) fn close_gap(&mut self, after: Duration, outcome: &mut Outcome) {
         let Some(gap) = self.gap.take() else { return };

@@ -13,7 +13,7 @@ use super::ProducerConfig;
 use super::delivery::Promise;
 use super::gate::Gate;
 use super::outgoing::{Batch, Outcome, Report, Taken};
-use super::queue::{Answer, Due, Lease, Limits, Queue};
+use super::queue::{BatchResponse, Due, Lease, Limits, Queue};
 use crate::batch::{Builder, Sealed, encoded_bytes_max};
 use crate::cluster::{BrokerId, Topic};
 use crate::config::random;
@@ -74,7 +74,7 @@ struct TopicQueues {
 }
 
 impl TopicQueues {
-    /// Has records without a key go on in the next partition that has a leader: those of one without would only take room.
+    /// Has records without a key go on in the next partition that has a leader: those of one without would only take space.
     /// While none has one, they stay with a batch that is open.
     fn move_on(&mut self, is_open: bool) {
         let count = self.led.len();
@@ -134,7 +134,7 @@ impl Queues {
         }
     }
 
-    /// Appends records, which share what is reserved; `take` is handed who answers for each, and its place. Tells whether the
+    /// Appends records, which share what is reserved; `take` is handed the completion and the place of each. Tells whether the
     /// sender should be woken.
     pub(super) fn push(
         &mut self,
@@ -160,8 +160,8 @@ impl Queues {
                 Some(index) => index,
                 None => self.pick(topic, partition, key)?,
             };
-            let room = self.batch_bytes_max(index).saturating_sub(bytes_max);
-            if self.all[index].open.as_ref().is_some_and(|open| open.bytes() > room) {
+            let free_bytes = self.batch_bytes_max(index).saturating_sub(bytes_max);
+            if self.all[index].open.as_ref().is_some_and(|open| open.bytes() > free_bytes) {
                 self.seal(index);
                 index = self.pick(topic, partition, key)?;
                 wake = true;
@@ -276,10 +276,10 @@ impl Queues {
         self.next_id
     }
 
-    /// Whether every batch older than `target` has been answered, and so has AddPartitionsToTxn.
+    /// Whether every batch older than `target` has been completed, and so has AddPartitionsToTxn.
     pub(super) fn settled(&self, target: u64) -> bool {
-        let is_answered = self.outstanding.first().is_none_or(|oldest| *oldest >= target);
-        self.closed || (is_answered && !self.gate.as_ref().is_some_and(Gate::is_adding))
+        let is_completed = self.outstanding.first().is_none_or(|oldest| *oldest >= target);
+        self.closed || (is_completed && !self.gate.as_ref().is_some_and(Gate::is_adding))
     }
 
     /// Takes no more records, and sends those that are here at once. Returns as [`Queues::flush`].
@@ -299,8 +299,8 @@ impl Queues {
         self.closing && self.outstanding.is_empty()
     }
 
-    /// How many records have not been answered.
-    pub(super) fn unanswered(&self) -> usize {
+    /// How many records have not been completed.
+    pub(super) fn incomplete(&self) -> usize {
         let batches = |queue: &Queue| {
             let sent = queue.in_flight.iter().chain(&queue.failed);
             let all = sent.chain(&queue.ready).chain(&queue.open);
@@ -312,7 +312,7 @@ impl Queues {
     /// Drops everything; whoever waits is told that the producer is closed.
     pub(super) fn close(&mut self) {
         self.closed = true;
-        let lost = self.unanswered() as u64;
+        let lost = self.incomplete() as u64;
         if lost > 0 {
             (self.stats.failed, self.last_error) = (self.stats.failed + lost, Some(Error::Closed));
         }
@@ -331,7 +331,7 @@ impl Queues {
         let due = self.due_now(index, now);
         let is_open = self.all[index].open.is_some() && self.all[index].ready.is_empty();
         if is_open && self.config.compression != Compression::None {
-            // A batch is compressed also while the partition waits for answers.
+            // A batch is compressed also while the partition waits for responses.
             let open = self.all[index].open.as_ref();
             if open.is_some_and(|open| self.is_ripe(index, open, now)) {
                 self.seal(index);
@@ -399,12 +399,12 @@ impl Queues {
         taken
     }
 
-    /// Files the answer to a batch of the queue at `index`.
-    pub(super) fn answer(
+    /// Files the response to a batch of the queue at `index`.
+    pub(super) fn file_response(
         &mut self,
         index: usize,
         id: u64,
-        answer: Answer,
+        response: BatchResponse,
         limits: &Limits,
         outcome: &mut Outcome,
     ) {
@@ -413,16 +413,16 @@ impl Queues {
             return;
         };
         let batch = queue.in_flight.remove(position);
-        let answer = match answer {
+        let response = match response {
             // A transaction cannot continue under a new identity.
-            Answer::OutOfOrder(error)
+            BatchResponse::OutOfOrder(error)
                 if self.gate.is_some() && !queue.misses_one_before(&batch) =>
             {
-                Answer::Refused(error)
+                BatchResponse::Refused(error)
             }
-            answer => answer,
+            response => response,
         };
-        queue.file(batch, answer, limits, outcome);
+        queue.file(batch, response, limits, outcome);
         self.finish(index, outcome);
     }
 
@@ -550,10 +550,10 @@ mod tests {
         let mut expire = |now| {
             let limits = Limits { now, delivery_timeout: timeout, backoff: &|_| Duration::ZERO };
             let next = queues.expire(&limits, &mut outcome);
-            (next, queues.settled(1), queues.unanswered())
+            (next, queues.settled(1), queues.incomplete())
         };
-        let (next, is_settled, unanswered) = expire(Instant::now());
-        assert_eq!((is_settled, unanswered), (false, 1));
+        let (next, is_settled, incomplete) = expire(Instant::now());
+        assert_eq!((is_settled, incomplete), (false, 1));
         assert_eq!(expire(next.unwrap()), (None, true, 0));
     }
 

@@ -1,4 +1,4 @@
-//! One Produce request: what goes into it, and what its answer means for each batch.
+//! One Produce request: what goes into it, and what its response means for each batch.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use kafka_protocol::messages::{ProduceRequest, ProduceResponse};
 use super::Acks;
 use super::gate::Session;
 use super::outgoing::Taken;
-use super::queue::Answer;
+use super::queue::BatchResponse;
 use crate::batch::Stamped;
 use crate::cluster::{BrokerId, Hint};
 use crate::connection::{Connection, Pending};
@@ -65,8 +65,8 @@ impl Load {
             let version = version.min(version_max);
             let body = body(version, id, acks, timeout_ms, self.topics.into_iter().collect());
             match acks {
-                Acks::None => connection.submit_unanswered(body).map(End::Written),
-                _ => connection.submit_pieces(body, version, extra).map(End::Answered),
+                Acks::None => connection.submit_without_response(body).map(End::Written),
+                _ => connection.submit_pieces(body, version, extra).map(End::Responded),
             }
         });
         (end, self.batches)
@@ -75,16 +75,16 @@ impl Load {
 
 /// What a request waits for.
 pub(super) enum End {
-    Answered(Pending<ProduceRequest>),
-    /// Until it is written: nobody answers it.
+    Responded(Pending<ProduceRequest>),
+    /// Until it is written: it gets no response.
     Written(Pending<ProduceRequest>),
 }
 
 impl End {
-    /// The answer, or none if nobody gives one.
+    /// The response, or none if nobody gives one.
     pub(super) async fn come(self) -> Result<Option<ProduceResponse>> {
         match self {
-            Self::Answered(pending) => pending.answer().await.map(Some),
+            Self::Responded(pending) => pending.response().await.map(Some),
             Self::Written(pending) => pending.written().await.map(|()| None),
         }
     }
@@ -175,14 +175,14 @@ impl Body {
 }
 
 /// What a whole request's failure means for each of its batches.
-pub(super) fn failed(error: Error, topic: &str, partition: i32) -> Answer {
+pub(super) fn failed(error: Error, topic: &str, partition: i32) -> BatchResponse {
     let error = error.asking(|| About::of("produce to", topic, Some(partition)));
     match error {
         Error::Disconnected { .. } | Error::Timeout { .. } | Error::Malformed { .. } => {
-            Answer::TryAgain { error, in_doubt: true }
+            BatchResponse::TryAgain { error, in_doubt: true }
         }
-        error if error.is_retriable() => Answer::TryAgain { error, in_doubt: false },
-        error => Answer::Refused(error),
+        error if error.is_retriable() => BatchResponse::TryAgain { error, in_doubt: false },
+        error => BatchResponse::Refused(error),
     }
 }
 
@@ -190,7 +190,8 @@ pub(super) fn failed(error: Error, topic: &str, partition: i32) -> Answer {
 /// the broker has judged each by itself.
 pub(super) fn is_too_large(response: &ProduceResponse) -> bool {
     let partitions = || response.responses.iter().flat_map(|topic| &topic.partition_responses);
-    partitions().count() > 1 && partitions().all(|it| matches!(judge(it, ""), Answer::TooLarge(_)))
+    partitions().count() > 1
+        && partitions().all(|it| matches!(judge(it, ""), BatchResponse::TooLarge(_)))
 }
 
 /// The leaders that a response names for the partitions that it refuses.
@@ -208,14 +209,18 @@ pub(super) fn hints(response: &ProduceResponse) -> Vec<Hint> {
     hints
 }
 
-/// What the answer says of one partition's batch.
-pub(super) fn read_answer(response: &ProduceResponse, topic: &str, partition: i32) -> Answer {
+/// What the response says of one partition's batch.
+pub(super) fn read_response(
+    response: &ProduceResponse,
+    topic: &str,
+    partition: i32,
+) -> BatchResponse {
     let found = response
         .responses
         .iter()
-        .filter(|answer| answer.name.as_str() == topic)
-        .flat_map(|answer| &answer.partition_responses)
-        .find(|answer| answer.index == partition);
+        .filter(|it| it.name.as_str() == topic)
+        .flat_map(|it| &it.partition_responses)
+        .find(|it| it.index == partition);
     match found {
         Some(found) => judge(found, topic),
         None => failed(
@@ -226,21 +231,25 @@ pub(super) fn read_answer(response: &ProduceResponse, topic: &str, partition: i3
     }
 }
 
-/// What a partition's answer means for its batch.
-fn judge(answer: &PartitionProduceResponse, topic: &str) -> Answer {
-    let Some(code) = ErrorCode::try_from_code(answer.error_code) else {
-        return Answer::Acknowledged(Some(answer.base_offset).filter(|offset| *offset >= 0));
+/// What a partition's response means for its batch.
+fn judge(response: &PartitionProduceResponse, topic: &str) -> BatchResponse {
+    let Some(code) = ErrorCode::try_from_code(response.error_code) else {
+        return BatchResponse::Acknowledged(
+            Some(response.base_offset).filter(|offset| *offset >= 0),
+        );
     };
-    let about = Box::new(About::of("produce to", topic, Some(answer.index)));
-    let error = Error::Broker { about, code, message: message(answer) };
+    let about = Box::new(About::of("produce to", topic, Some(response.index)));
+    let error = Error::Broker { about, code, message: message(response) };
     match code {
         ErrorCode::DuplicateSequenceNumber => {
-            Answer::Acknowledged(Some(answer.base_offset).filter(|offset| *offset >= 0))
+            BatchResponse::Acknowledged(Some(response.base_offset).filter(|offset| *offset >= 0))
         }
         ErrorCode::OutOfOrderSequenceNumber
         | ErrorCode::UnknownProducerId
-        | ErrorCode::InvalidProducerEpoch => Answer::OutOfOrder(error),
-        ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge => Answer::TooLarge(error),
+        | ErrorCode::InvalidProducerEpoch => BatchResponse::OutOfOrder(error),
+        ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge => {
+            BatchResponse::TooLarge(error)
+        }
         // Returned only before an append, or when the log itself has been deleted.
         ErrorCode::NotEnoughReplicas
         | ErrorCode::CorruptMessage
@@ -250,13 +259,13 @@ fn judge(answer: &PartitionProduceResponse, topic: &str) -> Answer {
         | ErrorCode::ConcurrentTransactions
         | ErrorCode::CoordinatorLoadInProgress
         | ErrorCode::CoordinatorNotAvailable
-        | ErrorCode::NotCoordinator => Answer::TryAgain { error, in_doubt: false },
+        | ErrorCode::NotCoordinator => BatchResponse::TryAgain { error, in_doubt: false },
         // Any other may follow an append. A leader that is deposed while it waits for replication returns
         // NOT_LEADER_OR_FOLLOWER, and its successor may have the batch.
         code if code.is_retriable() || code == ErrorCode::UnknownServerError => {
-            Answer::TryAgain { error, in_doubt: true }
+            BatchResponse::TryAgain { error, in_doubt: true }
         }
-        _ => Answer::Refused(error),
+        _ => BatchResponse::Refused(error),
     }
 }
 
@@ -264,17 +273,17 @@ fn judge(answer: &PartitionProduceResponse, topic: &str) -> Answer {
 const RECORD_ERRORS_MAX: usize = 3;
 
 /// The broker's message, followed by those of the first records that it names (KIP-467) unless it repeats them.
-fn message(answer: &PartitionProduceResponse) -> Option<String> {
-    let summary = answer.error_message.as_deref().unwrap_or_default();
+fn message(response: &PartitionProduceResponse) -> Option<String> {
+    let summary = response.error_message.as_deref().unwrap_or_default();
     let mut parts: Vec<_> = [summary.to_owned()].into_iter().filter(|s| !s.is_empty()).collect();
-    for record in answer.record_errors.iter().take(RECORD_ERRORS_MAX) {
+    for record in response.record_errors.iter().take(RECORD_ERRORS_MAX) {
         let reason = record.batch_index_error_message.as_deref().unwrap_or_default();
         if !summary.contains(reason) {
             parts.push(format!("record {} of the batch: {reason}", record.batch_index));
         }
     }
-    if answer.record_errors.len() > RECORD_ERRORS_MAX {
-        parts.push(format!("{} records are reported as invalid", answer.record_errors.len()));
+    if response.record_errors.len() > RECORD_ERRORS_MAX {
+        parts.push(format!("{} records are reported as invalid", response.record_errors.len()));
     }
     (!parts.is_empty()).then(|| parts.join("; "))
 }

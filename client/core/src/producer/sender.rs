@@ -1,5 +1,5 @@
 //! The one task that sends what the queues hold: finds leaders, connects, keeps requests in flight,
-//! and files their answers.
+//! and files their responses.
 //!
 //! Invariant: a request is submitted inside [`Sender::drive`], so batches of a partition go out in order.
 //! Everything that takes time runs in tasks of its own and comes back as an [`Event`].
@@ -18,8 +18,8 @@ use self::brokers::Broker;
 use super::Shared;
 use super::gate::{Addition, Session};
 use super::outgoing::{Outcome, Report};
-use super::queue::{Answer, Due, Lease, Limits, Queue};
-use super::request::{Load, Sent, failed, hints, is_too_large, read_answer};
+use super::queue::{BatchResponse, Due, Lease, Limits, Queue};
+use super::request::{Load, Sent, failed, hints, is_too_large, read_response};
 use crate::batch::{Identity, Sealed};
 use crate::client::millis;
 use crate::cluster::{BrokerId, Cluster, Dedicated, Hint, Scope};
@@ -134,7 +134,7 @@ impl Sender {
         }
     }
 
-    /// Sends until the producer is closed and everything is answered.
+    /// Sends until the producer is closed and everything is completed.
     pub(super) async fn run(mut self) {
         loop {
             let wake = self.drive(Instant::now());
@@ -490,7 +490,7 @@ impl Sender {
         }
     }
 
-    /// Files the answer to one request.
+    /// Files the response to one request.
     fn produced(
         &mut self,
         broker: BrokerId,
@@ -521,22 +521,24 @@ impl Sender {
                 true => Duration::ZERO,
                 false => shared.cluster.config.backoff(failures),
             };
-            let mut answer = match &result {
-                Ok(Some(response)) => match read_answer(response, &topic, queue.partition) {
-                    Answer::TooLarge(error) if is_refused_whole => Answer::RequestTooLarge(error),
-                    answer => answer,
+            let mut batch_response = match &result {
+                Ok(Some(response)) => match read_response(response, &topic, queue.partition) {
+                    BatchResponse::TooLarge(error) if is_refused_whole => {
+                        BatchResponse::RequestTooLarge(error)
+                    }
+                    batch_response => batch_response,
                 },
-                Ok(None) => Answer::Acknowledged(None),
+                Ok(None) => BatchResponse::Acknowledged(None),
                 Err(error) => failed(error.clone(), &topic, queue.partition),
             };
-            if !matches!(answer, Answer::Acknowledged(_)) {
+            if !matches!(batch_response, BatchResponse::Acknowledged(_)) {
                 self.stale.insert(topic);
                 if let Some(address) = self.address(broker) {
-                    answer = answer.at(address);
+                    batch_response = batch_response.at(address);
                 }
             }
             let limits = self.limits(Instant::now(), &backoff);
-            queues.answer(*index, *id, answer, &limits, &mut outcome);
+            queues.file_response(*index, *id, batch_response, &limits, &mut outcome);
         }
         drop(queues);
         self.settle(&outcome);
@@ -589,7 +591,7 @@ impl Drop for Sender {
     fn drop(&mut self) {
         self.shared.budget.close();
         let mut queues = self.shared.queues();
-        let lost = queues.unanswered();
+        let lost = queues.incomplete();
         if lost > 0 {
             logging::error!(records = lost, "the runtime shut down with unacknowledged records");
         }
@@ -606,9 +608,9 @@ async fn identify(cluster: &Cluster) -> Result<Identity> {
         .with_producer_id((-1).into())
         .with_producer_epoch(-1);
     let request = &request;
-    let answer = cluster.ask_any(|any| Box::pin(async move { any.call(request).await })).await?;
-    Error::check(answer.error_code, None, || "init producer id")?;
-    Ok(Identity { producer_id: answer.producer_id.0, epoch: answer.producer_epoch })
+    let response = cluster.ask_any(|any| Box::pin(async move { any.call(request).await })).await?;
+    Error::check(response.error_code, None, || "init producer id")?;
+    Ok(Identity { producer_id: response.producer_id.0, epoch: response.producer_epoch })
 }
 
 #[cfg(test)]

@@ -104,7 +104,7 @@ impl Session {
             .with_max_bytes(self.shared.config.bytes_max);
         self.places.clone_from(&fetch.places);
         let connection = self.connection();
-        let call = async { connection.submit(&request, fetch.wait)?.answer().await };
+        let call = async { connection.submit(&request, fetch.wait)?.response().await };
         let response = self.while_leading(&self.places, fetch.wait, call).await?;
         let message = response.error_message.as_deref();
         self.check(response.error_code, message, "share fetch")?;

@@ -34,7 +34,7 @@ pub(crate) struct Coordinator {
     key_type: i8,
     route: Arc<Route>,
     /// Requests that were sent and got no response, so a broker may still act on them.
-    unanswered: AtomicU64,
+    missing_responses: AtomicU64,
 }
 
 impl Coordinator {
@@ -54,7 +54,7 @@ impl Coordinator {
             key: StrBytes::from_string(key.to_owned()),
             key_type,
             route: Route::new(cluster, request.with_key_type(key_type), lookup),
-            unanswered: AtomicU64::new(0),
+            missing_responses: AtomicU64::new(0),
         }
     }
 
@@ -72,9 +72,9 @@ impl Coordinator {
     ) -> Result<R::Response> {
         let open = self.route.connection().await?;
         let pending = open.1.submit_up_to(request, version_max)?;
-        self.unanswered.fetch_add(1, Ordering::Relaxed);
-        let response = self.route.wait(&open, false, pending.answer()).await?;
-        self.unanswered.fetch_sub(1, Ordering::Relaxed);
+        self.missing_responses.fetch_add(1, Ordering::Relaxed);
+        let response = self.route.wait(&open, false, pending.response()).await?;
+        self.missing_responses.fetch_sub(1, Ordering::Relaxed);
         let checked = check(&response).map_err(|error| error.at(open.1.address()));
         let code = checked.as_ref().err().and_then(Error::code);
         if matches!(code, Some(ErrorCode::NotCoordinator | ErrorCode::CoordinatorNotAvailable)) {
@@ -100,9 +100,9 @@ impl Coordinator {
         }
     }
 
-    /// Whether a request has gone unanswered since the last call. No request may be in flight.
-    pub(super) fn take_unanswered(&self) -> bool {
-        self.unanswered.swap(0, Ordering::Relaxed) > 0
+    /// Whether a request has gone without a response since the last call. No request may be in flight.
+    pub(super) fn take_missing_response(&self) -> bool {
+        self.missing_responses.swap(0, Ordering::Relaxed) > 0
     }
 
     /// The coordinator and a connection to it, with retries for the request timeout.

@@ -43,23 +43,23 @@ impl Broker {
 
     fn respond(&self, asked: &Asked) -> Option<Bytes> {
         Some(match asked.header.request_api_key {
-            ApiVersionsRequest::KEY => asked.answer(&versions()),
-            MetadataRequest::KEY => asked.answer(&self.metadata()),
+            ApiVersionsRequest::KEY => asked.respond(&versions()),
+            MetadataRequest::KEY => asked.respond(&self.metadata()),
             FindCoordinatorRequest::KEY => {
-                asked.answer(&FindCoordinatorResponse::default().with_node_id(1.into()))
+                asked.respond(&FindCoordinatorResponse::default().with_node_id(1.into()))
             }
             InitProducerIdRequest::KEY => {
                 self.note("init".to_owned());
                 let response = InitProducerIdResponse::default().with_producer_id(7.into());
-                asked.answer(&response.with_producer_epoch(EPOCH_MAX))
+                asked.respond(&response.with_producer_epoch(EPOCH_MAX))
             }
-            ProduceRequest::KEY => asked.answer(&self.produce(&asked.read())),
+            ProduceRequest::KEY => asked.respond(&self.produce(&asked.read())),
             TxnOffsetCommitRequest::KEY => {
                 let request: TxnOffsetCommitRequest = asked.read();
                 self.note(format!("offsets {}/{}", request.producer_id.0, request.producer_epoch));
-                asked.answer(&TxnOffsetCommitResponse::default())
+                asked.respond(&TxnOffsetCommitResponse::default())
             }
-            EndTxnRequest::KEY => asked.answer(&self.end(&asked.read())?),
+            EndTxnRequest::KEY => asked.respond(&self.end(&asked.read())?),
             key => panic!("unexpected API key {key}"),
         })
     }

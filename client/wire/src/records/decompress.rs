@@ -126,7 +126,7 @@ fn independent_blocks(packed: &[u8], limit: u64) -> Option<Vec<u8>> {
     let behind_block = if flags & 0b1_0000 == 0 { 0 } else { 4 };
     let mut rest = rest.get(if flags & 0b1000 == 0 { 1 } else { 9 }..)?;
     let mut blocks = Vec::new();
-    let mut room = 0_usize;
+    let mut capacity = 0_usize;
     loop {
         let (length, behind) = rest.split_first_chunk()?;
         let length = u32::from_le_bytes(*length);
@@ -138,13 +138,13 @@ fn independent_blocks(packed: &[u8], limit: u64) -> Option<Vec<u8>> {
             behind.split_at_checked(length).filter(|_| length <= block_bytes_max)?;
         // A byte stands for 255 at most.
         let bytes_max = length.saturating_mul(255).min(block_bytes_max);
-        room = room.saturating_add(bytes_max);
+        capacity = capacity.saturating_add(bytes_max);
         blocks.push((block, is_plain, bytes_max));
         rest = behind.get(behind_block..)?;
     }
     // A single one is copied into just the memory that it needs.
-    let room = if blocks.len() == 1 { 0 } else { room.min(CLAIM_MAX) };
-    let mut plain = Vec::with_capacity(room);
+    let capacity = if blocks.len() == 1 { 0 } else { capacity.min(CLAIM_MAX) };
+    let mut plain = Vec::with_capacity(capacity);
     let mut one = Vec::new();
     for (block, is_plain, bytes_max) in blocks {
         if plain.len() as u64 >= limit {
@@ -180,7 +180,7 @@ fn zstandard(packed: &[u8], limit: u64) -> io::Result<Vec<u8>> {
     let claimed = claimed.and_then(|bytes| usize::try_from(bytes).ok());
     ZSTANDARD.with_borrow_mut(|known| {
         let mut plain = Vec::with_capacity(claimed.unwrap_or(known.largest).min(CLAIM_MAX));
-        // In one go the codec needs no window of its own. It fails if the room was guessed too small.
+        // In one go the codec needs no window of its own. It fails if the capacity was guessed too small.
         let plain = match known.context.decompress(&mut plain, packed) {
             Ok(_) if plain.len() < plain.capacity() / 2 => plain.as_slice().to_vec(),
             Ok(_) => plain,

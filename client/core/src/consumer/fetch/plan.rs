@@ -87,7 +87,8 @@ impl Consumer {
     fn admit(&mut self, place: &TopicPartition, broker: BrokerId, now: Instant) -> bool {
         let share = self.config.prefetch_bytes_max / self.assigned.len().max(1);
         let Some(assigned) = self.assigned.get_mut(place) else { return false };
-        if self.is_split && !assigned.inlet.as_ref().is_some_and(|inlet| inlet.has_room(share)) {
+        if self.is_split && !assigned.inlet.as_ref().is_some_and(|inlet| inlet.has_capacity(share))
+        {
             self.fetcher.backlogged.insert(place.clone(), Some(broker));
             return false;
         }

@@ -128,7 +128,7 @@ impl Fetch {
             None => self.unless_moved(cluster, session, cluster.dedicated(self.broker)).await?,
         };
         let pending = self.submit(&dedicated.connection, session)?;
-        Ok((self.unless_moved(cluster, session, pending.answer()).await?, dedicated))
+        Ok((self.unless_moved(cluster, session, pending.response()).await?, dedicated))
     }
 
     /// Waits for `work`, unless the broker is overdue and has been replaced.

@@ -57,7 +57,7 @@ fn fetched(partition: i32, offset: i64, result: Result<Vec<Part>>) -> Fetched {
 }
 
 /// A broker's response to a consumer that asked for this offset.
-fn answer(partition: i32, offset: i64, data: PartitionData) -> Fetched {
+fn response(partition: i32, offset: i64, data: PartitionData) -> Fetched {
     fetched(partition, offset, Ok(vec![read_part(0, offset, data, Isolation::Uncommitted)]))
 }
 
@@ -79,9 +79,9 @@ fn consumer() -> Consumer {
 async fn an_error_comes_once_and_before_what_other_partitions_have() {
     let mut consumer = consumer();
     for _ in 0..3 {
-        consumer.fetched(answer(0, 5, out_of_range()));
+        consumer.fetched(response(0, 5, out_of_range()));
     }
-    consumer.fetched(answer(1, 5, records(5)));
+    consumer.fetched(response(1, 5, records(5)));
     let error = consumer.next_record().await.unwrap_err();
     assert!(matches!(error, Error::OffsetOutOfRange { partition: 0, .. }), "{error}");
     let next = consumer.next_record().await.unwrap();
@@ -92,11 +92,11 @@ async fn an_error_comes_once_and_before_what_other_partitions_have() {
 async fn a_partition_that_keeps_failing_does_not_starve_the_others() {
     let mut consumer = consumer();
     let code = ErrorCode::TopicAuthorizationFailed;
-    let denied = || answer(0, 5, PartitionData::default().with_error_code(code.code()));
+    let denied = || response(0, 5, PartitionData::default().with_error_code(code.code()));
     consumer.fetched(denied());
     assert_eq!(consumer.next_record().await.unwrap_err().code(), Some(code));
     consumer.fetched(denied());
-    consumer.fetched(answer(1, 5, records(5)));
+    consumer.fetched(response(1, 5, records(5)));
     assert_eq!(consumer.poll(std::time::Duration::ZERO).await.unwrap().len(), 3);
     assert_eq!(consumer.next_record().await.unwrap_err().code(), Some(code));
 }
@@ -113,14 +113,14 @@ async fn a_fetch_that_fails_as_a_whole_names_what_was_to_be_read() {
 #[tokio::test]
 async fn an_error_comes_behind_what_lies_before_it_and_not_after_a_seek() {
     let mut consumer = consumer();
-    consumer.fetched(answer(0, 5, records(5)));
-    consumer.fetched(answer(0, 8, out_of_range()));
+    consumer.fetched(response(0, 5, records(5)));
+    consumer.fetched(response(0, 8, out_of_range()));
     for offset in 5..8 {
         assert_eq!(consumer.next_record().await.unwrap().offset, offset);
     }
     consumer.seek("t", 0, 5);
-    consumer.fetched(answer(0, 8, out_of_range()));
-    consumer.fetched(answer(0, 5, records(5)));
+    consumer.fetched(response(0, 8, out_of_range()));
+    consumer.fetched(response(0, 5, records(5)));
     assert_eq!(consumer.next_record().await.unwrap().offset, 5);
 }
 
@@ -136,15 +136,15 @@ async fn a_reader_goes_on_where_the_log_was_cut_or_is_told_of_it() {
     {
         let mut consumer = consumer();
         consumer.config.offset_reset = reset;
-        consumer.fetched(answer(0, 5, records(5)));
+        consumer.fetched(response(0, 5, records(5)));
         assert_eq!(consumer.next_record().await.unwrap().offset, 5);
-        consumer.fetched(answer(0, 8, cut_at(7)));
+        consumer.fetched(response(0, 8, cut_at(7)));
         assert!(consumer.buffer.ready.is_empty(), "what lies behind is read again");
-        consumer.fetched(answer(0, 6, records(6)));
+        consumer.fetched(response(0, 6, records(6)));
         for offset in 6..9 {
             assert_eq!(consumer.next_record().await.unwrap().offset, offset);
         }
-        consumer.fetched(answer(0, 9, cut_at(6)));
+        consumer.fetched(response(0, 9, cut_at(6)));
         match next {
             Some(next) => assert_eq!(consumer.assigned[&place].next, next),
             None => {
@@ -174,11 +174,11 @@ async fn a_gap_is_no_lag_and_no_loss() {
 #[tokio::test]
 async fn a_paused_partition_keeps_what_is_buffered_and_in_flight() {
     let mut consumer = consumer();
-    consumer.fetched(answer(0, 5, records(5)));
-    consumer.fetched(answer(1, 5, records(5)));
+    consumer.fetched(response(0, 5, records(5)));
+    consumer.fetched(response(1, 5, records(5)));
     assert_eq!(consumer.next_record().await.unwrap().offset, 5);
     consumer.pause("t", 0);
-    consumer.fetched(answer(0, 8, records(8)));
+    consumer.fetched(response(0, 8, records(8)));
     assert_eq!(polled(&mut consumer).await, [(1, 5), (1, 6), (1, 7)]);
     assert_eq!(consumer.position("t", 0), Some(6));
     consumer.resume("t", 0);
@@ -190,7 +190,7 @@ async fn paused_partitions_keep_no_more_than_the_prefetch_limit() {
     let mut consumer = consumer();
     consumer.config.prefetch_bytes_max = 1;
     for partition in 0..2 {
-        consumer.fetched(answer(partition, 5, records(5)));
+        consumer.fetched(response(partition, 5, records(5)));
         consumer.pause("t", partition);
     }
     let next = consumer.assigned.values().map(|assigned| (assigned.held.len(), assigned.next));
@@ -206,11 +206,11 @@ async fn polled(consumer: &mut Consumer) -> Vec<(i32, i64)> {
 async fn a_reset_waits_until_the_records_before_it_are_returned() {
     let mut consumer = consumer();
     consumer.config.offset_reset = OffsetReset::Latest;
-    consumer.fetched(answer(0, 5, records(5)));
-    consumer.fetched(answer(0, 8, out_of_range()));
+    consumer.fetched(response(0, 5, records(5)));
+    consumer.fetched(response(0, 8, out_of_range()));
     assert_eq!(consumer.position("t", 0), Some(5));
     assert_eq!(polled(&mut consumer).await.len(), 3);
-    consumer.fetched(answer(0, 8, out_of_range()));
+    consumer.fetched(response(0, 8, out_of_range()));
     assert_eq!(consumer.position("t", 0), None);
 }
 
@@ -225,7 +225,11 @@ async fn offsets_that_compaction_has_removed_hold_no_commit_back() {
         bytes[23..27].copy_from_slice(&4_i32.to_be_bytes());
         let crc = crc32c::crc32c(&bytes[21..]);
         bytes[17..21].copy_from_slice(&crc.to_be_bytes());
-        consumer.fetched(answer(0, 5, PartitionData::default().with_records(Some(bytes.freeze()))));
+        consumer.fetched(response(
+            0,
+            5,
+            PartitionData::default().with_records(Some(bytes.freeze())),
+        ));
         let wait = std::time::Duration::ZERO;
         let records = match is_batch {
             true => consumer.poll_batch(wait).await.unwrap().unwrap().records().unwrap(),

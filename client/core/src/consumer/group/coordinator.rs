@@ -89,7 +89,7 @@ impl Coordinator {
     /// Asks the coordinator. `extra` is the time for which it may hold the request back.
     pub(crate) async fn call<R: Api>(&self, request: &R, extra: Duration) -> Result<R::Response> {
         let open = self.route.connection().await?;
-        self.route.wait(&open, !extra.is_zero(), open.1.submit(request, extra)?.answer()).await
+        self.route.wait(&open, !extra.is_zero(), open.1.submit(request, extra)?.response()).await
     }
 
     /// The same with a request that depends on the version in which it is asked.
@@ -99,7 +99,7 @@ impl Coordinator {
     ) -> Result<R::Response> {
         let open = self.route.connection().await?;
         let pending = open.1.submit(&request(open.1.version::<R>()?), Duration::ZERO)?;
-        self.route.wait(&open, false, pending.answer()).await
+        self.route.wait(&open, false, pending.response()).await
     }
 
     /// Looks for the coordinator anew, if `error` may mean that it is elsewhere.

@@ -59,7 +59,7 @@ impl Says {
     }
 }
 
-/// What the coordinator answers.
+/// The coordinator's response.
 struct Heard {
     interval: Duration,
     assignment: Option<Assignment>,
@@ -135,13 +135,13 @@ impl Link {
     ) {
         let coordinator = &self.committer.coordinator;
         self.baseline.complete(&coordinator.cluster).await;
-        let (mut before, mut answered, mut failures) = (None, Instant::now(), 0);
+        let (mut before, mut last_response, mut failures) = (None, Instant::now(), 0);
         let mut target = None;
         loop {
             let now = says.borrow_and_update().clone();
             let pause = match self.say(&now, before.as_ref()).await {
                 Ok(heard) => {
-                    (before, answered, failures) = (Some(now), Instant::now(), 0);
+                    (before, last_response, failures) = (Some(now), Instant::now(), 0);
                     // Some brokers repeat the assignment in the response to its acknowledgement.
                     if let Some(assignment) = heard.assignment
                         && target.as_ref() != Some(&assignment)
@@ -153,7 +153,7 @@ impl Link {
                 }
                 Err(error) => {
                     coordinator.doubt(&error);
-                    let is_over = || answered.elapsed() > self.config.session_timeout;
+                    let is_over = || last_response.elapsed() > self.config.session_timeout;
                     let lost = || is_over().then(|| Signal::Lost(error.clone()));
                     if let Some(signal) = fate(&error).or_else(lost) {
                         let _ = signals.send(Some(signal));
@@ -184,20 +184,20 @@ impl Link {
             request.subscribed_topic_regex.take_if(|it| it.is_empty() && version < VERSION_PATTERN);
             request
         };
-        let answer = coordinator.call_by_version(request).await.map_err(|error| match error {
+        let response = coordinator.call_by_version(request).await.map_err(|error| match error {
             Error::Unsupported { .. } => error.asking(|| UNSUPPORTED),
             error => error,
         })?;
-        let is_unsupported = answer.error_code == ErrorCode::UnsupportedVersion.code();
+        let is_unsupported = response.error_code == ErrorCode::UnsupportedVersion.code();
         let what = if is_unsupported { UNSUPPORTED } else { "heartbeat" };
-        coordinator.check_told(answer.error_code, answer.error_message.as_deref(), what)?;
-        let member = answer.member_id.map_or(identity.member, |member| member.to_string());
-        let generation = answer.member_epoch;
+        coordinator.check_told(response.error_code, response.error_message.as_deref(), what)?;
+        let member = response.member_id.map_or(identity.member, |member| member.to_string());
+        let generation = response.member_epoch;
         self.committer.become_member(Identity { member, generation, instance: identity.instance });
-        let interval = u64::try_from(answer.heartbeat_interval_ms).unwrap_or(0);
+        let interval = u64::try_from(response.heartbeat_interval_ms).unwrap_or(0);
         Ok(Heard {
             interval: Duration::from_millis(interval).max(INTERVAL_MIN),
-            assignment: answer.assignment.map(read),
+            assignment: response.assignment.map(read),
         })
     }
 

@@ -155,17 +155,17 @@ impl Link {
             coordinator.cluster.refresh(Scope::All).await?;
             self.topics = Arc::new(matcher.topics(&coordinator.cluster));
         }
-        let answer = self.ask_to_join(coordinator, owned, last).await?;
-        let generation = answer.generation_id;
-        let member = answer.member_id.to_string();
+        let response = self.ask_to_join(coordinator, owned, last).await?;
+        let generation = response.generation_id;
+        let member = response.member_id.to_string();
         let instance = self.config.instance_id.clone();
         self.committer.become_member(Identity { member: member.clone(), generation, instance });
         // The session runs from here on, however long it takes to share out partitions and to take them up.
         let settled = Arc::new(OnceLock::new());
         let heartbeat = start(|signals| self.clone().beat(Arc::clone(&settled), signals));
         let (mut assignments, mut counts) = (BTreeMap::new(), None);
-        if answer.leader.as_str() == member {
-            let (assigned, known) = self.decide(&answer).await?;
+        if response.leader.as_str() == member {
+            let (assigned, known) = self.decide(&response).await?;
             (assignments, counts) = (assigned, Some(known));
         }
         let given = assignments.iter().map(|(member, partitions)| {
@@ -179,7 +179,7 @@ impl Link {
             .with_member_id(StrBytes::from_string(member))
             .with_group_instance_id(self.instance())
             .with_protocol_type(Some(PROTOCOL_TYPE))
-            .with_protocol_name(answer.protocol_name)
+            .with_protocol_name(response.protocol_name)
             .with_assignments(given.collect());
         let synced = coordinator.call(&request, self.config.rebalance_timeout).await?;
         coordinator.check(synced.error_code, "SyncGroup")?;
@@ -222,13 +222,13 @@ impl Link {
             .with_group_instance_id(self.instance())
             .with_protocol_type(PROTOCOL_TYPE)
             .with_protocols(protocols.collect());
-        let answer = coordinator.call(&request, self.config.rebalance_timeout).await?;
-        if ErrorCode::try_from_code(answer.error_code) == Some(ErrorCode::MemberIdRequired) {
-            let member = answer.member_id.to_string();
+        let response = coordinator.call(&request, self.config.rebalance_timeout).await?;
+        if ErrorCode::try_from_code(response.error_code) == Some(ErrorCode::MemberIdRequired) {
+            let member = response.member_id.to_string();
             self.committer.become_member(Identity { member, ..identity });
         }
-        coordinator.check(answer.error_code, "JoinGroup")?;
-        Ok(answer)
+        coordinator.check(response.error_code, "JoinGroup")?;
+        Ok(response)
     }
 
     fn instance(&self) -> Option<StrBytes> {
@@ -238,14 +238,14 @@ impl Link {
     /// As the group's leader: who gets what, and of how many partitions of each topic that a member wants.
     async fn decide(
         &self,
-        answer: &JoinGroupResponse,
+        response: &JoinGroupResponse,
     ) -> Result<(BTreeMap<String, Partitions>, Counts)> {
-        let chosen = answer.protocol_name.as_deref().unwrap_or_default();
+        let chosen = response.protocol_name.as_deref().unwrap_or_default();
         let known = self.config.assignors.iter().find(|assignor| assignor.name() == chosen);
         let assignor = known
             .ok_or_else(|| Error::malformed("a response", format!("unknown assignor {chosen}")))?;
         let mut members = Vec::new();
-        for member in &answer.members {
+        for member in &response.members {
             let subscription = Subscription::decode(&member.metadata)
                 .map_err(|reason| Error::malformed("a member's subscription", reason))?;
             let instance = member.group_instance_id.as_ref().map(ToString::to_string);
@@ -254,7 +254,7 @@ impl Link {
         let topics = members.iter().flat_map(|member| member.subscription.topics.clone()).collect();
         let counts = self.counts(&topics).await?;
         // A static member that comes back as the leader finds everybody with what they had (KIP-814).
-        let assigned = if answer.skip_assignment {
+        let assigned = if response.skip_assignment {
             BTreeMap::new()
         } else {
             assignor.assign(&members, &counts)
@@ -281,7 +281,7 @@ impl Link {
         settled: &OnceLock<Option<Counts>>,
         signals: &watch::Sender<Option<Signal>>,
     ) {
-        let (mut answered, mut told, mut failures) = (Instant::now(), false, 0_u32);
+        let (mut last_response, mut told, mut failures) = (Instant::now(), false, 0_u32);
         let interval = self.config.heartbeat_interval;
         loop {
             let backoff = self.committer.coordinator.cluster.config.backoff(failures);
@@ -290,10 +290,10 @@ impl Link {
                 return;
             }
             match self.beat_once().await {
-                Ok(()) => (answered, failures) = (Instant::now(), 0),
+                Ok(()) => (last_response, failures) = (Instant::now(), 0),
                 Err(error) if error.code() == Some(ErrorCode::RebalanceInProgress) => {
-                    (answered, failures) = (Instant::now(), 0);
-                    // Before that the answer to SyncGroup tells it.
+                    (last_response, failures) = (Instant::now(), 0);
+                    // Before that the response to SyncGroup tells it.
                     if settled.get().is_some() && !std::mem::replace(&mut told, true) {
                         let _ = signals.send(Some(Signal::Rebalance));
                     }
@@ -301,7 +301,9 @@ impl Link {
                 Err(error) => {
                     self.committer.coordinator.doubt(&error);
                     failures = failures.saturating_add(1);
-                    if !error.is_retriable() || answered.elapsed() > self.config.session_timeout {
+                    if !error.is_retriable()
+                        || last_response.elapsed() > self.config.session_timeout
+                    {
                         let _ = signals.send(Some(Signal::Lost(error)));
                         return;
                     }
@@ -330,8 +332,8 @@ impl Link {
             .with_generation_id(identity.generation)
             .with_member_id(StrBytes::from_string(identity.member))
             .with_group_instance_id(self.instance());
-        let answer = self.committer.coordinator.call(&request, Duration::ZERO).await?;
-        self.committer.coordinator.check(answer.error_code, "heartbeat")
+        let response = self.committer.coordinator.call(&request, Duration::ZERO).await?;
+        self.committer.coordinator.check(response.error_code, "heartbeat")
     }
 
     /// Leaves the group, so that the others need not wait. A static member of a classic group stays until its session ends.

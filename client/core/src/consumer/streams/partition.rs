@@ -116,11 +116,11 @@ impl Inlet {
     }
 
     /// Whether it holds fewer than `bytes`. If not, the stream wakes the consumer once it does.
-    pub(in crate::consumer) fn has_room(&self, bytes: usize) -> bool {
+    pub(in crate::consumer) fn has_capacity(&self, bytes: usize) -> bool {
         let mut inbox = lock(&self.inbox);
-        let has_room = inbox.bytes < bytes.max(1);
-        inbox.wanted_below = if has_room { 0 } else { bytes.max(1) };
-        has_room
+        let has_capacity = inbox.bytes < bytes.max(1);
+        inbox.wanted_below = if has_capacity { 0 } else { bytes.max(1) };
+        has_capacity
     }
 
     /// Takes back what the stream has not returned, and tells where that begins.

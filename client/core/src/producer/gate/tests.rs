@@ -7,7 +7,7 @@ use super::{Addition, Gate, Session};
 use crate::batch::Identity;
 use crate::cluster::{BrokerId, Topic};
 use crate::producer::outgoing::Outcome;
-use crate::producer::queue::{Answer, Lease, Limits};
+use crate::producer::queue::{BatchResponse, Lease, Limits};
 use crate::producer::queues::Queues;
 use crate::transaction::Coordinator;
 use crate::{Client, Error, ErrorCode, ProducerConfig, Record, TransactionProtocol};
@@ -30,14 +30,14 @@ fn push(queues: &mut Queues, partition: i32) {
     queues.push("t", Some(partition), &record, 100, |_, _| {}).unwrap();
 }
 
-/// Sends a record to partition 0 and files the answer. Returns the batch's epoch and sequence.
-fn exchange(queues: &mut Queues, answer: Answer) -> (u8, u8) {
+/// Sends a record to partition 0 and files the response. Returns the batch's epoch and sequence.
+fn exchange(queues: &mut Queues, response: BatchResponse) -> (u8, u8) {
     push(queues, 0);
     let (lease, mut outcome) = (gate(queues).admit(0).unwrap(), Outcome::default());
     let taken = queues.take(0, BrokerId(1), lease, &mut outcome).unwrap();
     let delivery_timeout = Duration::from_secs(3600);
     let limits = Limits { now: Instant::now(), delivery_timeout, backoff: &|_| Duration::ZERO };
-    queues.answer(0, taken.id, answer, &limits, &mut outcome);
+    queues.file_response(0, taken.id, response, &limits, &mut outcome);
     let bytes = taken.batch.into_bytes();
     (bytes[52], bytes[56])
 }
@@ -66,7 +66,7 @@ fn a_sequence_error_fails_the_transaction_and_drops_what_was_not_sent() {
     let mut queues = queues(TransactionProtocol::V2);
     push(&mut queues, 1);
     let code = ErrorCode::OutOfOrderSequenceNumber;
-    exchange(&mut queues, Answer::OutOfOrder(Error::refused("produce", code)));
+    exchange(&mut queues, BatchResponse::OutOfOrder(Error::refused("produce", code)));
     assert_eq!(gate(&mut queues).failure.as_ref().and_then(Error::code), Some(code));
     assert!(gate(&mut queues).admit(1).is_none());
 
@@ -74,7 +74,7 @@ fn a_sequence_error_fails_the_transaction_and_drops_what_was_not_sent() {
     queues.discard(&mut outcome);
     assert_eq!((outcome.reports[0].stats.failed, queues.settled(target)), (1, true));
     queues.reset(Some(Identity { producer_id: 7, epoch: 1 }), &mut outcome);
-    assert_eq!(exchange(&mut queues, Answer::Acknowledged(Some(0))), (1, 0));
+    assert_eq!(exchange(&mut queues, BatchResponse::Acknowledged(Some(0))), (1, 0));
 }
 
 #[test]
@@ -82,7 +82,7 @@ fn sequences_continue_over_transactions_until_the_epoch_changes() {
     let mut queues = queues(TransactionProtocol::V2);
     let mut sent = Vec::new();
     for next in [None, Some(Identity { producer_id: 7, epoch: 1 }), None] {
-        sent.push(exchange(&mut queues, Answer::Acknowledged(Some(0))));
+        sent.push(exchange(&mut queues, BatchResponse::Acknowledged(Some(0))));
         queues.reset(next, &mut Outcome::default());
     }
     assert_eq!(sent, [(0, 0), (0, 1), (1, 0)]);

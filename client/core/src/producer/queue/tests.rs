@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use kafka_protocol::records::RecordBatchDecoder;
 use proptest::prelude::{Strategy, any, proptest};
 
-use super::{Answer, Gap, Lease, Limits, Queue};
+use super::{BatchResponse, Gap, Lease, Limits, Queue};
 use crate::batch::Identity;
 use crate::producer::outgoing::{Batch, Outcome, Taken};
 use crate::producer::{Delivered, Delivery, ProducerConfig};
@@ -26,12 +26,12 @@ fn refusal(code: ErrorCode) -> Error {
     Error::refused("produce", code)
 }
 
-fn lost(in_doubt: bool) -> Answer {
-    Answer::TryAgain { error: refusal(ErrorCode::NetworkException), in_doubt }
+fn lost(in_doubt: bool) -> BatchResponse {
+    BatchResponse::TryAgain { error: refusal(ErrorCode::NetworkException), in_doubt }
 }
 
-fn out_of_order() -> Answer {
-    Answer::OutOfOrder(refusal(ErrorCode::OutOfOrderSequenceNumber))
+fn out_of_order() -> BatchResponse {
+    BatchResponse::OutOfOrder(refusal(ErrorCode::OutOfOrderSequenceNumber))
 }
 
 /// A queue, driven as the sender drives it.
@@ -71,7 +71,7 @@ impl Driver {
         let mut driver = Self::new(batches + 1);
         assert_eq!(driver.take().unwrap().sequence, 0);
         assert_eq!(driver.take(), None, "the first batch goes alone");
-        driver.answer(0, Answer::Acknowledged(Some(69)));
+        driver.respond(0, BatchResponse::Acknowledged(Some(69)));
         driver
     }
 
@@ -87,12 +87,12 @@ impl Driver {
         Some(Sent::read(taken))
     }
 
-    fn answer(&mut self, id: u64, answer: Answer) {
+    fn respond(&mut self, id: u64, response: BatchResponse) {
         let at = self.queue.in_flight.iter().position(|batch| batch.id == id).unwrap();
         let batch = self.queue.in_flight.remove(at);
         let backoff = |_| Duration::ZERO;
         let limits = Limits { now: self.now, delivery_timeout: TIMEOUT, backoff: &backoff };
-        self.queue.file(batch, answer, &limits, &mut self.outcome);
+        self.queue.file(batch, response, &limits, &mut self.outcome);
         if self.queue.in_flight.is_empty() {
             self.queue.close_gap(TIMEOUT, &mut self.outcome);
         }
@@ -128,25 +128,25 @@ impl Sent {
 fn a_failed_batch_and_those_behind_it_are_sent_again_in_order_with_their_sequences() {
     let mut driver = Driver::proven(3);
     let first: Vec<Sent> = (0..3).map(|_| driver.take().unwrap()).collect();
-    driver.answer(1, lost(true));
-    assert_eq!(driver.take(), None, "two answers are still to come");
-    driver.answer(3, out_of_order());
-    driver.answer(2, out_of_order());
+    driver.respond(1, lost(true));
+    assert_eq!(driver.take(), None, "two responses are still to come");
+    driver.respond(3, out_of_order());
+    driver.respond(2, out_of_order());
     let again: Vec<Sent> = (0..3).map(|_| driver.take().unwrap()).collect();
     assert_eq!(first, again);
     for id in 1..4 {
-        driver.answer(id, Answer::Acknowledged(Some(69 + i64::try_from(id).unwrap())));
+        driver.respond(id, BatchResponse::Acknowledged(Some(69 + i64::try_from(id).unwrap())));
     }
     assert_eq!(driver.result(3).unwrap().unwrap(), Delivered { partition: 0, offset: Some(72) });
     assert_eq!((driver.outcome.delivered, driver.outcome.released), (4, 40));
 }
 
 #[test]
-fn batches_follow_each_other_without_waiting_for_answers_once_the_first_is_acknowledged() {
+fn batches_follow_each_other_without_waiting_for_responses_once_the_first_is_acknowledged() {
     let mut driver = Driver::new(4);
     driver.take().unwrap();
     assert!(!driver.queue.has_next());
-    driver.answer(0, Answer::Acknowledged(Some(69)));
+    driver.respond(0, BatchResponse::Acknowledged(Some(69)));
     let follows =
         (1..4).map(|id| (driver.take().unwrap().id, driver.queue.has_next()) == (id, id < 3));
     assert!(follows.collect::<Vec<_>>().iter().all(|follows| *follows));
@@ -157,33 +157,33 @@ fn after_a_refused_batch_the_rest_starts_again_under_a_new_identity() {
     let mut driver = Driver::proven(3);
     driver.take().unwrap();
     driver.take().unwrap();
-    driver.answer(1, Answer::Refused(refusal(ErrorCode::MessageTooLarge)));
-    assert_eq!(driver.take(), None, "batch 2 has to be answered first");
-    driver.answer(2, out_of_order());
+    driver.respond(1, BatchResponse::Refused(refusal(ErrorCode::MessageTooLarge)));
+    assert_eq!(driver.take(), None, "batch 2 needs its response first");
+    driver.respond(2, out_of_order());
     assert!(driver.result(1).unwrap().is_err());
     assert_eq!(driver.take(), Some(Sent { id: 2, producer_id: 200, sequence: 0 }));
-    driver.answer(2, Answer::Acknowledged(Some(70)));
+    driver.respond(2, BatchResponse::Acknowledged(Some(70)));
     assert_eq!(driver.take(), Some(Sent { id: 3, producer_id: 200, sequence: 1 }));
 }
 
 #[test]
 fn a_batch_that_is_too_large_is_sent_in_parts_before_what_follows_it() {
-    let too_large = || Answer::TooLarge(refusal(ErrorCode::MessageTooLarge));
+    let too_large = || BatchResponse::TooLarge(refusal(ErrorCode::MessageTooLarge));
     let mut driver = Driver::proven(0);
     driver.push(1, 4);
     driver.push(2, 1);
     let sent = |id, producer_id, sequence| Some(Sent { id, producer_id, sequence });
     assert_eq!((driver.take(), driver.take()), (sent(1, 100, 1), sent(2, 100, 5)));
-    driver.answer(1, too_large());
-    driver.answer(2, out_of_order());
+    driver.respond(1, too_large());
+    driver.respond(2, out_of_order());
     assert_eq!((driver.take(), driver.take()), (sent(1, 100, 1), None), "half of it");
-    driver.answer(1, Answer::Acknowledged(Some(70)));
+    driver.respond(1, BatchResponse::Acknowledged(Some(70)));
     assert_eq!((driver.take(), driver.take()), (sent(1, 100, 3), None), "the other half");
-    driver.answer(1, too_large());
+    driver.respond(1, too_large());
     assert_eq!((driver.take(), driver.take()), (sent(1, 100, 3), None), "its first record");
-    driver.answer(1, too_large());
+    driver.respond(1, too_large());
     assert_eq!((driver.take(), driver.take()), (sent(1, 200, 0), None), "its last record");
-    driver.answer(1, Answer::Acknowledged(Some(72)));
+    driver.respond(1, BatchResponse::Acknowledged(Some(72)));
     assert_eq!(driver.take(), sent(2, 200, 1));
     let mut offset = |record| driver.result(record).unwrap().map(|delivered| delivered.offset);
     assert_eq!((offset(1).unwrap(), offset(2).unwrap()), (Some(70), Some(71)));
@@ -198,9 +198,9 @@ fn a_batch_of_a_request_that_was_too_large_is_sent_again_whole_and_in_order() {
     driver.push(1, 4);
     driver.push(2, 1);
     let first = (driver.take(), driver.take());
-    driver.answer(1, Answer::RequestTooLarge(refusal(ErrorCode::MessageTooLarge)));
-    assert_eq!(driver.take(), None, "batch 2 has to be answered first");
-    driver.answer(2, out_of_order());
+    driver.respond(1, BatchResponse::RequestTooLarge(refusal(ErrorCode::MessageTooLarge)));
+    assert_eq!(driver.take(), None, "batch 2 needs its response first");
+    driver.respond(2, out_of_order());
     assert_eq!((driver.take(), driver.take()), first);
     assert_eq!(driver.outcome.failed, 0);
 }
@@ -211,9 +211,9 @@ fn a_batch_that_may_be_in_the_log_is_never_sent_under_another_identity() {
     for _ in 0..2 {
         driver.take().unwrap();
     }
-    driver.answer(2, lost(true));
+    driver.respond(2, lost(true));
     driver.now += TIMEOUT;
-    driver.answer(1, lost(true));
+    driver.respond(1, lost(true));
     for id in 1..3 {
         let error = driver.result(id).unwrap().unwrap_err();
         assert!(matches!(error, Error::Undelivered { in_doubt: true, .. }), "{error}");
@@ -227,9 +227,9 @@ fn the_refusal_of_a_later_batch_does_not_clear_the_doubt_about_an_earlier_one() 
     for _ in 0..3 {
         driver.take().unwrap();
     }
-    driver.answer(1, lost(true));
-    driver.answer(2, Answer::Refused(refusal(ErrorCode::InvalidRecord)));
-    driver.answer(3, lost(true));
+    driver.respond(1, lost(true));
+    driver.respond(2, BatchResponse::Refused(refusal(ErrorCode::InvalidRecord)));
+    driver.respond(3, lost(true));
     let error = driver.result(1).unwrap().unwrap_err();
     assert!(matches!(error, Error::Undelivered { in_doubt: true, .. }), "{error}");
     assert_eq!(driver.take(), Some(Sent { id: 3, producer_id: 200, sequence: 0 }));
@@ -240,10 +240,10 @@ fn a_batch_that_was_overtaken_is_given_up_rather_than_written_too_late() {
     let mut driver = Driver::proven(2);
     driver.take().unwrap();
     driver.take().unwrap();
-    driver.answer(1, lost(false));
-    driver.answer(2, Answer::Acknowledged(Some(70)));
+    driver.respond(1, lost(false));
+    driver.respond(2, BatchResponse::Acknowledged(Some(70)));
     driver.take().unwrap();
-    driver.answer(1, out_of_order());
+    driver.respond(1, out_of_order());
     assert!(driver.result(1).unwrap().is_err());
 }
 
@@ -251,11 +251,11 @@ fn a_batch_that_was_overtaken_is_given_up_rather_than_written_too_late() {
 fn a_broker_that_forgot_the_producer_gets_a_new_identity_unless_a_repeat_is_possible() {
     let mut driver = Driver::new(1);
     driver.take().unwrap();
-    driver.answer(0, out_of_order());
+    driver.respond(0, out_of_order());
     assert_eq!(driver.take(), Some(Sent { id: 0, producer_id: 200, sequence: 0 }));
-    driver.answer(0, lost(true));
+    driver.respond(0, lost(true));
     driver.take().unwrap();
-    driver.answer(0, out_of_order());
+    driver.respond(0, out_of_order());
     assert!(driver.result(0).unwrap().is_err(), "it may be in the log already");
 }
 
@@ -280,7 +280,7 @@ fn whoever_waits_is_told_how_the_last_attempt_ended() {
         assert!(driver.result(0).is_none());
         driver.take().unwrap();
         driver.now += TIMEOUT / 2;
-        driver.answer(0, Answer::TryAgain { error: refusal(code), in_doubt: false });
+        driver.respond(0, BatchResponse::TryAgain { error: refusal(code), in_doubt: false });
     }
     let error = driver.result(0).unwrap().unwrap_err();
     assert_eq!(error.code(), Some(ErrorCode::NotEnoughReplicas), "{error}");
@@ -295,16 +295,15 @@ fn without_an_identity_a_batch_that_is_given_up_holds_nothing_up() {
         assert!(driver.queue.adopt(nobody));
         let taken = driver.queue.take(&ProducerConfig::default(), &mut driver.outcome).unwrap();
         assert_eq!(taken.id, id);
-        driver.answer(id, Answer::Refused(refusal(ErrorCode::MessageTooLarge)));
+        driver.respond(id, BatchResponse::Refused(refusal(ErrorCode::MessageTooLarge)));
     }
     assert_eq!(driver.outcome.failed, 3);
 }
 
 #[test]
-fn whoever_waits_for_a_batch_in_flight_is_told_at_its_deadline_and_its_answer_decides_what_follows()
-{
-    for (answer, producer_id, sequence) in
-        [(Answer::Acknowledged(Some(70)), 100, 2), (lost(true), 200, 0)]
+fn a_batch_in_flight_fails_at_its_deadline_and_its_response_decides_what_follows() {
+    for (response, producer_id, sequence) in
+        [(BatchResponse::Acknowledged(Some(70)), 100, 2), (lost(true), 200, 0)]
     {
         let mut driver = Driver::proven(2);
         driver.take().unwrap();
@@ -319,15 +318,15 @@ fn whoever_waits_for_a_batch_in_flight_is_told_at_its_deadline_and_its_answer_de
         assert_eq!(
             (driver.outcome.failed, driver.outcome.released),
             (1, 10),
-            "it may take room yet"
+            "it may take space yet"
         );
-        driver.answer(1, answer);
+        driver.respond(1, response);
         assert_eq!((driver.outcome.failed, driver.outcome.released), (1, 20));
         assert_eq!(driver.take(), Some(Sent { id: 2, producer_id, sequence }));
     }
 }
 
-/// A broker that keeps Kafka's rule for sequences, and a network that loses requests and answers.
+/// A broker that keeps Kafka's rule for sequences, and a network that loses requests and responses.
 #[derive(Default)]
 struct Model {
     log: Vec<u64>,
@@ -335,19 +334,19 @@ struct Model {
 }
 
 impl Model {
-    fn append(&mut self, sent: Sent) -> Answer {
+    fn append(&mut self, sent: Sent) -> BatchResponse {
         // Kafka takes any first sequence of a producer it does not know.
         let next = self.next.entry(sent.producer_id).or_insert(sent.sequence);
         if sent.sequence < *next {
             let at = self.log.iter().position(|id| *id == sent.id).expect("a repeat is in the log");
-            return Answer::Acknowledged(Some(i64::try_from(at).unwrap()));
+            return BatchResponse::Acknowledged(Some(i64::try_from(at).unwrap()));
         }
         if sent.sequence > *next {
             return out_of_order();
         }
         *next += 1;
         self.log.push(sent.id);
-        Answer::Acknowledged(Some(i64::try_from(self.log.len() - 1).unwrap()))
+        BatchResponse::Acknowledged(Some(i64::try_from(self.log.len() - 1).unwrap()))
     }
 }
 
@@ -367,19 +366,19 @@ proptest! {
         let mut model = Model::default();
         let mut fates = fates.into_iter().chain(std::iter::repeat(7));
         while driver.outcome.delivered < usize::try_from(batches).unwrap() {
-            let mut answers = Vec::new();
-            while answers.len() < window {
+            let mut responses = Vec::new();
+            while responses.len() < window {
                 let Some(sent) = driver.take() else { break };
-                answers.push((sent.id, match fates.next().unwrap() {
+                responses.push((sent.id, match fates.next().unwrap() {
                     0 => lost(true),
                     1 => { model.append(sent); lost(true) }
-                    2 => Answer::TryAgain { error: refusal(ErrorCode::NotLeaderOrFollower), in_doubt: false },
+                    2 => BatchResponse::TryAgain { error: refusal(ErrorCode::NotLeaderOrFollower), in_doubt: false },
                     _ => model.append(sent),
                 }));
             }
-            assert!(!answers.is_empty(), "the queue is stuck");
-            for (id, answer) in answers {
-                driver.answer(id, answer);
+            assert!(!responses.is_empty(), "the queue is stuck");
+            for (id, response) in responses {
+                driver.respond(id, response);
             }
         }
         assert_eq!(model.log, (0..batches).collect::<Vec<_>>());

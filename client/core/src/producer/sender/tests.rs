@@ -1,4 +1,4 @@
-//! When the sender asks brokers about topics. None answers here: what it would hear is told to it.
+//! When the sender asks brokers about topics. None responds here: what it would hear is told to it.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

@@ -126,16 +126,16 @@ impl Broker {
         }
         let mut state = self.state();
         Some(match asked.header.request_api_key {
-            ApiVersionsRequest::KEY => asked.answer(&api_versions(&[
+            ApiVersionsRequest::KEY => asked.respond(&api_versions(&[
                 (MetadataRequest::KEY, 12),
                 (FetchRequest::KEY, state.fetch_version),
                 (ListOffsetsRequest::KEY, 7),
                 (ProduceRequest::KEY, 11),
             ])),
-            MetadataRequest::KEY => asked.answer(&state.metadata()),
-            FetchRequest::KEY => asked.answer(&state.fetch(&asked.read())),
-            ListOffsetsRequest::KEY => asked.answer(&state.list_offsets(&asked.read())),
-            ProduceRequest::KEY => asked.answer(&state.produce()),
+            MetadataRequest::KEY => asked.respond(&state.metadata()),
+            FetchRequest::KEY => asked.respond(&state.fetch(&asked.read())),
+            ListOffsetsRequest::KEY => asked.respond(&state.list_offsets(&asked.read())),
+            ProduceRequest::KEY => asked.respond(&state.produce()),
             key => panic!("unexpected API key {key}"),
         })
     }
@@ -270,7 +270,7 @@ impl State {
     }
 
     /// At most one record.
-    fn read(&self, asked: &FetchPartition, has_room: bool) -> PartitionData {
+    fn read(&self, asked: &FetchPartition, has_capacity: bool) -> PartitionData {
         let end = self.ends[usize::try_from(asked.partition).unwrap()];
         let mut data =
             PartitionData::default().with_partition_index(asked.partition).with_records(None);
@@ -283,7 +283,7 @@ impl State {
             }
             return data.with_error_code(code.code()).with_high_watermark(-1);
         }
-        if has_room && asked.fetch_offset < end {
+        if has_capacity && asked.fetch_offset < end {
             let mut batch = super::batch(asked.fetch_offset, 1);
             batch[12..16].copy_from_slice(&self.epoch.to_be_bytes());
             data.records = Some(batch.freeze());

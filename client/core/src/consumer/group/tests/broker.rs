@@ -71,7 +71,7 @@ impl Broker {
     pub(super) async fn start(rules: Rules) -> Self {
         let broker =
             |port| Self { port, rules: watch::Sender::new(rules), notes: watch::Sender::default() };
-        listen(broker, |broker, asked| async move { Some(broker.answer(asked).await) }).await
+        listen(broker, |broker, asked| async move { Some(broker.respond(asked).await) }).await
     }
 
     pub(super) fn address(&self) -> String {
@@ -102,19 +102,19 @@ impl Broker {
         let _ = notes.wait_for(|notes| count(notes) > before).await;
     }
 
-    async fn answer(&self, asked: Asked) -> Bytes {
+    async fn respond(&self, asked: Asked) -> Bytes {
         match asked.header.request_api_key {
-            ApiVersionsRequest::KEY => asked.answer(&self.versions()),
-            MetadataRequest::KEY => asked.answer(&self.metadata(&asked.read())),
+            ApiVersionsRequest::KEY => asked.respond(&self.versions()),
+            MetadataRequest::KEY => asked.respond(&self.metadata(&asked.read())),
             FindCoordinatorRequest::KEY => {
-                asked.answer(&FindCoordinatorResponse::default().with_node_id(NODE.into()))
+                asked.respond(&FindCoordinatorResponse::default().with_node_id(NODE.into()))
             }
-            JoinGroupRequest::KEY => asked.answer(&self.join(&asked.read()).await),
-            SyncGroupRequest::KEY => asked.answer(&self.sync(&asked.read())),
-            HeartbeatRequest::KEY => asked.answer(&self.beat()),
-            LeaveGroupRequest::KEY => asked.answer(&self.leave(&asked.read())),
-            OffsetCommitRequest::KEY => asked.answer(&self.commit(&asked.read())),
-            OffsetFetchRequest::KEY => asked.answer(&self.offsets(&asked.read())),
+            JoinGroupRequest::KEY => asked.respond(&self.join(&asked.read()).await),
+            SyncGroupRequest::KEY => asked.respond(&self.sync(&asked.read())),
+            HeartbeatRequest::KEY => asked.respond(&self.beat()),
+            LeaveGroupRequest::KEY => asked.respond(&self.leave(&asked.read())),
+            OffsetCommitRequest::KEY => asked.respond(&self.commit(&asked.read())),
+            OffsetFetchRequest::KEY => asked.respond(&self.offsets(&asked.read())),
             key => panic!("a request of the kind {key} is not expected"),
         }
     }

@@ -92,15 +92,15 @@ impl Coordinator {
 impl State {
     fn respond(&mut self, asked: &Asked, port: i32) -> Bytes {
         match asked.header.request_api_key {
-            ApiVersionsRequest::KEY => asked.answer(&self.versions()),
-            MetadataRequest::KEY => asked.answer(&self.metadata(&asked.read(), port)),
+            ApiVersionsRequest::KEY => asked.respond(&self.versions()),
+            MetadataRequest::KEY => asked.respond(&self.metadata(&asked.read(), port)),
             FindCoordinatorRequest::KEY => {
                 let found = FindCoordinatorResponse::default().with_node_id(NODE.into());
-                asked.answer(&found.with_host(HOST).with_port(port))
+                asked.respond(&found.with_host(HOST).with_port(port))
             }
-            Heartbeat::KEY => asked.answer(&self.heartbeat(asked.read())),
-            OffsetCommitRequest::KEY => asked.answer(&self.commit(&asked.read())),
-            OffsetFetchRequest::KEY => asked.answer(&OffsetFetchResponse::default()),
+            Heartbeat::KEY => asked.respond(&self.heartbeat(asked.read())),
+            OffsetCommitRequest::KEY => asked.respond(&self.commit(&asked.read())),
+            OffsetFetchRequest::KEY => asked.respond(&OffsetFetchResponse::default()),
             key => panic!("unexpected API key {key}"),
         }
     }
