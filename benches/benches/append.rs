@@ -2,7 +2,7 @@
 //!
 //! One round appends one batch to every partition in turn until 64 MiB are accepted, then waits for the
 //! last completion. Throughput counts payload bytes; RocksDB writes each of them twice, to its
-//! write-ahead log, which is synced, and later to a table.
+//! write-ahead log, which is synced, and later to an SST file.
 
 #![allow(missing_docs, reason = "criterion's macro makes a public function without any")]
 

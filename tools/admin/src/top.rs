@@ -9,7 +9,7 @@
 //! ```
 //!
 //! Invariants:
-//! - A cluster that does not answer never holds up the screen: it says so, and goes on showing what was seen last.
+//! - A cluster that does not respond never holds up the screen: it says so, and goes on showing what was seen last.
 //! - The terminal is put back whatever happens.
 
 mod app;
@@ -44,7 +44,7 @@ use self::look::Look;
 use self::syncs::Endpoint;
 use self::view::View;
 
-/// A cluster that has not told everything by then does not answer.
+/// A cluster that has not told everything by then does not respond.
 const PATIENCE: Duration = Duration::from_secs(10);
 /// How often the thread that waits for keys looks whether the screen is still there.
 const GLANCE: Duration = Duration::from_millis(100);

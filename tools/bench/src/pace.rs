@@ -12,12 +12,12 @@ use super::payload::Payload;
 /// So many records a second are timed; of more, every second one or fewer are.
 const TIMED_PER_SECOND: u32 = 10_000;
 
-/// A record whose answer is timed.
+/// A record whose response is timed.
 #[derive(Debug)]
 pub(crate) struct Sent {
     /// When it should have been sent.
     pub due: Instant,
-    /// Its answer.
+    /// Its response.
     pub delivery: Delivery,
 }
 

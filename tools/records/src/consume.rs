@@ -318,7 +318,7 @@ impl Run<'_> {
         if !self.args.partitions.is_empty() {
             return;
         }
-        // When nobody answers, that is waited out where records are asked for.
+        // When nobody responds, that is waited out where records are asked for.
         let Ok(topic) = self.client.topic(&self.args.topic).await else { return };
         for partition in topic.partitions.iter().map(|partition| partition.number) {
             if self.consumer.position(&topic.name, partition).is_none() {

@@ -50,7 +50,7 @@ use writer::Writer;
 
 use crate::resolver;
 
-/// Answers that are kept until they are looked at; the producer's buffer bounds the records behind.
+/// Deliveries that are kept until they are looked at; the producer's buffer bounds the records behind.
 const DELIVERIES_MAX: usize = 1 << 12;
 
 /// Ctrl-C also ends the command that is read, which may exit with 0. A transaction waits this long for the signal before it trusts the end of input.
@@ -327,7 +327,7 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Awaits the oldest answers until only `keep` are left.
+    /// Awaits the oldest deliveries until only `keep` are left.
     async fn settle(&mut self, keep: usize) -> anyhow::Result<()> {
         while self.deliveries.len() > keep {
             if let Some(delivery) = self.deliveries.pop_front() {

@@ -12,13 +12,13 @@ use crate::{incomplete, output};
 const FAILED: u8 = 1;
 /// The command line is wrong.
 const BAD_USAGE: u8 = 2;
-/// No broker answers.
+/// No broker responds.
 const UNREACHABLE: u8 = 3;
 /// The input has a bad row, or is not a valid schema.
 const BAD_INPUT: u8 = 4;
 /// What was named does not exist.
 const NOT_FOUND: u8 = 5;
-/// A broker did not answer or acknowledge in time.
+/// A broker did not respond or acknowledge in time.
 const LATE: u8 = 6;
 
 /// How the reason for an unreachable registry begins if TLS failed.

@@ -25,20 +25,20 @@ pub fn variable(name: &str) -> Option<String> {
 /// Asks on the terminal without echo, once for each label. `None` if standard error is not a terminal.
 ///
 /// # Errors
-/// If the terminal cannot be read, or the answer is empty.
+/// If the terminal cannot be read, or the password is empty.
 pub fn prompt(label: &str) -> anyhow::Result<Option<String>> {
-    static ANSWERS: Mutex<BTreeMap<String, String>> = Mutex::new(BTreeMap::new());
+    static PASSWORDS: Mutex<BTreeMap<String, String>> = Mutex::new(BTreeMap::new());
     if !io::stderr().is_terminal() {
         return Ok(None);
     }
-    let mut answers = ANSWERS.lock().unwrap_or_else(PoisonError::into_inner);
-    if !answers.contains_key(label) {
-        let answer = rpassword::prompt_password(format!("{}: ", output::visible(label)));
-        let answer = answer.context("cannot read the password from the terminal")?;
-        ensure!(!answer.is_empty(), "the password is empty");
-        answers.insert(label.to_owned(), answer);
+    let mut passwords = PASSWORDS.lock().unwrap_or_else(PoisonError::into_inner);
+    if !passwords.contains_key(label) {
+        let password = rpassword::prompt_password(format!("{}: ", output::visible(label)));
+        let password = password.context("cannot read the password from the terminal")?;
+        ensure!(!password.is_empty(), "the password is empty");
+        passwords.insert(label.to_owned(), password);
     }
-    Ok(answers.get(label).cloned())
+    Ok(passwords.get(label).cloned())
 }
 
 /// A password to be set: from `file` (`-` is standard input), `JANGBU_NEW_PASSWORD`, or typed twice.

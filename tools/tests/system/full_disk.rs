@@ -1,4 +1,4 @@
-//! A disk that fills up: records are refused before it is full, and taken again once there is room.
+//! A disk that fills up: records are refused before it is full, and taken again once there is space.
 //!
 //! Each node has a small tmpfs in a private mount namespace, which needs a user namespace, root or sudo. Only the mount is
 //! privileged: the node runs as the calling user.
@@ -51,7 +51,7 @@ async fn fill(client: &Client, topic: &str) -> Vec<usize> {
         match delivery.await.map_err(|error| error.to_string()) {
             Ok(_) => acknowledged.push(number),
             Err(why) if why.contains("nearly full") => return acknowledged,
-            // A machine that stands still for some seconds answers too late. The record may be there.
+            // A machine that stands still for some seconds responds too late. The record may be there.
             Err(why) => {
                 unknown += 1;
                 assert!(unknown < 20, "after {} records: {why}", acknowledged.len());
@@ -90,7 +90,7 @@ async fn create(client: &Client, name: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_full_disk_refuses_before_it_is_full_and_takes_records_again_when_there_is_room() {
+async fn a_full_disk_refuses_before_it_is_full_and_takes_records_again_when_there_is_space() {
     let dir = tempfile::tempdir().unwrap();
     let volume = Volume::mount(dir.path(), DISK_MIB);
     let config = dir.path().join("node.toml");
@@ -114,7 +114,7 @@ async fn a_full_disk_refuses_before_it_is_full_and_takes_records_again_when_ther
         found.retain(|number| filled.contains(number));
         assert_eq!(found, filled, "round {round}");
         client.delete_topic("filler").await.unwrap();
-        // Nobody tells the producer: its record waits and goes through once there is room.
+        // Nobody tells the producer: its record waits and goes through once there is space.
         let patient = producer(&client, Duration::from_secs(60));
         patient.send_to("kept", Some(0), record(20 + round)).await.unwrap().await.unwrap();
         create(&client, "filler").await;

@@ -81,7 +81,7 @@ fn the_slowest_reads_count_too_when_the_broker_stands_still_at_the_end() {
     };
     while cluster.ok(&["topic", "describe", &topic]).contains(" 0 offsets") {}
     cluster.node(0).signal(Signal::STOP);
-    // Longer than the run takes: nobody waits for an answer, so all is sent meanwhile, and nothing read.
+    // Longer than the run takes: nobody waits for a response, so all is sent meanwhile, and nothing read.
     std::thread::sleep(Duration::from_secs(4));
     cluster.node(0).signal(Signal::CONT);
     let output = bench.wait_with_output().unwrap();

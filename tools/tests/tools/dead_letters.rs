@@ -66,14 +66,20 @@ impl Queue {
         });
     }
 
-    /// Answers `count` deliveries, and leaves the group.
-    fn answer(&self, group: &str, topic: &str, mut count: usize, answer: Acknowledgement) {
+    /// Acknowledges `count` deliveries, and leaves the group.
+    fn acknowledge(
+        &self,
+        group: &str,
+        topic: &str,
+        mut count: usize,
+        acknowledgement: Acknowledgement,
+    ) {
         let joining = async { self.client.share_consumer(ShareConfig::new(group), [topic]) };
         let mut worker = self.runtime.block_on(joining).unwrap();
         until("the deliveries", || {
             self.runtime.block_on(async {
                 for record in worker.poll(POLL).await.unwrap() {
-                    worker.acknowledge(&record, answer);
+                    worker.acknowledge(&record, acknowledgement);
                     count -= 1;
                 }
                 worker.commit().await.into_result().unwrap();
@@ -84,7 +90,7 @@ impl Queue {
     }
 
     fn reject(&self, group: &str, count: usize) {
-        self.answer(group, "jobs", count, Acknowledgement::Reject);
+        self.acknowledge(group, "jobs", count, Acknowledgement::Reject);
     }
 
     /// Waits until a partition has `count` committed records, and returns them without timestamps.
@@ -199,7 +205,7 @@ fn a_topic_is_created_only_with_the_prefix_and_never_feeds_itself() {
         "config set group g {TARGET}=failed {COPY}=false share.delivery.count.limit=2"
     ));
     queue.produce("jobs", 0, &[job("a")]);
-    queue.answer("g", "jobs", 2, Acknowledgement::Release);
+    queue.acknowledge("g", "jobs", 2, Acknowledgement::Release);
     queue.blocked(&["lacks the prefix 'dlq.'"]);
     assert!(!queue.ok("topic list").contains("failed"));
     queue.ok(&format!("config set group g {TARGET}=dlq.jobs"));
@@ -209,7 +215,7 @@ fn a_topic_is_created_only_with_the_prefix_and_never_feeds_itself() {
     assert_eq!(context(letter, "delivery.count"), "2");
     assert_eq!(context(letter, "message"), "Offset delivery count exceeded the threshold.");
 
-    queue.answer("g", "dlq.jobs", 1, Acknowledgement::Reject);
+    queue.acknowledge("g", "dlq.jobs", 1, Acknowledgement::Reject);
     queue.blocked(&["would loop"]);
     assert!(!queue.cluster.run(&["group", "delete", "g"]).status.success());
     queue.ok(&format!("config delete group g {TARGET}"));

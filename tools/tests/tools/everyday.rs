@@ -4,7 +4,7 @@
 //!
 //!     scripts/with-kafka make test-one TEST=everyday::
 //!
-//! Not here: what only jangbu answers (`node.rs`), and what needs several nodes or their processes.
+//! Not here: what only jangbu serves (`node.rs`), and what needs several nodes or their processes.
 
 mod bench;
 mod cluster;

@@ -12,7 +12,7 @@ use crate::rows;
 
 const READ: [&str; 5] = ["consume", "t", "--from-beginning", "--format", "key-value"];
 
-/// What `jangbu cluster status` tells; `None` while nobody answers.
+/// What `jangbu cluster status` tells; `None` while nobody responds.
 fn status(cluster: &Cluster) -> Option<Value> {
     let output = cluster.run(&["cluster", "status", "--json"]);
     output.status.success().then(|| serde_json::from_slice(&output.stdout).unwrap())

@@ -67,16 +67,16 @@ impl Member {
         assert_eq!(self.call(LEAVE_GROUP, &body)[..2], [0, 0], "LeaveGroup is refused");
     }
 
-    /// Asks in version 0 and returns the body of the answer.
+    /// Asks in version 0 and returns the body of the response.
     fn call(&mut self, key: i16, body: &[u8]) -> Vec<u8> {
         let header = [&key.to_be_bytes()[..], &[0, 0], &[0, 0, 0, 7], &text("tester")].concat();
         let length = u32::try_from(header.len() + body.len()).unwrap();
         self.stream.write_all(&[&length.to_be_bytes()[..], &header, body].concat()).unwrap();
         let mut length = [0; 4];
         self.stream.read_exact(&mut length).unwrap();
-        let mut answer = vec![0; u32::from_be_bytes(length) as usize];
-        self.stream.read_exact(&mut answer).unwrap();
-        answer.split_off(4)
+        let mut response = vec![0; u32::from_be_bytes(length) as usize];
+        self.stream.read_exact(&mut response).unwrap();
+        response.split_off(4)
     }
 }
 

@@ -118,7 +118,7 @@ fn a_node_that_dies_is_told_and_does_not_end_the_screen() {
     let node = start();
     let screen = Screen::open(&node);
     screen.await_line("flights 2 1 10 0 0 ");
-    // The node sleeps: it neither answers nor refuses.
+    // The node sleeps: it neither responds nor refuses.
     node.signal(Signal::STOP);
     screen.await_line("the cluster did not respond within 10 s; showing the last data received");
     screen.await_line("flights 2 1 10 0");

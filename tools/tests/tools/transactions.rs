@@ -98,7 +98,10 @@ async fn a_commit_without_a_response_can_only_be_repeated_and_is_in_doubt_once_f
     for (producer, id) in producers[1..].iter_mut().zip(["v1", "v2"]) {
         commit(producer).await;
         let epoch = client.describe_transaction(id).await.unwrap().producer_epoch;
-        assert_eq!(epoch, 1, "{id}: the unanswered request must not end the next transaction");
+        assert_eq!(
+            epoch, 1,
+            "{id}: the request without a response must not end the next transaction"
+        );
         write(producer, "next").await.unwrap();
         commit(producer).await;
         client.abort_transaction(id).await.unwrap();

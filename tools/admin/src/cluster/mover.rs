@@ -2,7 +2,7 @@
 //!
 //! Invariants:
 //! - A move starts only if its partition is still as it was planned, and changes the replication factor only if that is its purpose.
-//! - Moves start in the plan's order, and only onto disks that have room for them now.
+//! - Moves start in the plan's order, and only onto disks that have free space for them now.
 //! - A reassignment onto a broker that has begun to drain, is cordoned, stays dead, or whose disk has filled up, is cancelled. The others go on.
 //! - Afterwards a plan holds only the moves that the cluster shows as made.
 //!
@@ -29,10 +29,10 @@ use super::{LOOK, METADATA_TIMEOUT};
 pub(super) const MOVES_AT_A_TIME: usize = 50;
 /// The disks are checked whenever no move has ended for this long.
 const DISK_CHECK: Duration = Duration::from_secs(5);
-/// How often the disks are measured while a move waits for room, and otherwise.
+/// How often the disks are measured while a move waits for free space, and otherwise.
 const MEASURE_SOON: Duration = Duration::from_secs(1);
 const MEASURE_LATER: Duration = Duration::from_secs(30);
-/// How long a broker may take to report its room.
+/// How long a broker may take to report its free space.
 const MEASURE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a dead broker keeps its reassignments, so that a restart does not discard what it has copied.
 const DEAD_PATIENCE: Duration = Duration::from_secs(60);
@@ -59,7 +59,7 @@ pub(super) struct Mover<'a> {
     added: &'a [i32],
     /// The partitions whose reassignment it follows without having started it.
     adopted: BTreeSet<(String, i32)>,
-    /// The brokers whose disk was full at some time, or never had the planned room. They get nothing for the rest of the command, so that it ends.
+    /// The brokers whose disk was full at some time, or never had the planned free space. They get nothing for the rest of the command, so that it ends.
     pub(super) full: BTreeSet<i32>,
     /// The brokers that were cordoned at the last measurement.
     cordoned: BTreeSet<i32>,
@@ -248,7 +248,7 @@ impl<'a> Mover<'a> {
         }
     }
 
-    /// Tells the schedule how much room the brokers have now. One that it has waited for in vain counts as full.
+    /// Tells the schedule how much free space the brokers have now. One that it has waited for in vain counts as full.
     async fn measure(
         &mut self,
         planned: &Planned,

@@ -362,7 +362,7 @@ impl<'a> Model<'a> {
     }
 
     /// # Errors
-    /// If a replica that has to be placed finds no broker, or no disk with room.
+    /// If a replica that has to be placed finds no broker, or no disk with free space.
     pub(super) fn plan(&self, scope: Scope<'_>) -> anyhow::Result<Planned> {
         let plan = plan(&self.cluster, scope);
         if let Some((topic, number)) = plan.incomplete.first().copied() {

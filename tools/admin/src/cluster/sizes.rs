@@ -1,4 +1,4 @@
-//! Collects what the brokers store and how much room they have, for a plan and while it runs.
+//! Collects what the brokers store and how much free space they have, for a plan and while it runs.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -45,7 +45,7 @@ pub(super) fn cordoned(storage: &BTreeMap<BrokerId, BrokerStorage>) -> BTreeSet<
     storage.iter().filter(|(_, it)| it.is_cordoned).map(|(id, _)| id.0).collect()
 }
 
-/// The room on the `disks`, and what the reassignments that were `moving` before the brokers reported have yet to copy.
+/// The free space on the `disks`, and what the reassignments that were `moving` before the brokers reported have yet to copy.
 pub(super) fn space(
     storage: &BTreeMap<BrokerId, BrokerStorage>,
     moving: &[Moving],

@@ -221,7 +221,7 @@ async fn progress<'a>(client: &Client, view: &'a View) -> Vec<Progress<'a>> {
     let mut sizes = BTreeMap::new();
     let dead = view.dead();
     for broker in asked.difference(&dead) {
-        // One that does not answer just now is shown as not known.
+        // One that does not respond just now is shown as not known.
         if let Ok(told) = client.replica_sizes(*broker, &topics).await {
             sizes.insert(*broker, told);
         }

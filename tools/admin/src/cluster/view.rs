@@ -130,7 +130,7 @@ impl View {
         found.ok_or_else(|| unknown_broker(id).into())
     }
 
-    /// Brokers that do not answer: those that are told dead, and those that hold replicas and are not told.
+    /// Brokers that do not respond: those that are told dead, and those that hold replicas and are not told.
     pub(super) fn dead(&self) -> BTreeSet<BrokerId> {
         let lives = |id: &BrokerId| self.cluster.brokers.iter().any(|b| b.id == *id && b.alive);
         let told = self.cluster.brokers.iter().map(|broker| broker.id);

@@ -13,7 +13,7 @@ use jangbu_client::{
 use super::syncs::{Endpoint, Syncs};
 use crate::group::Offsets;
 
-/// Groups that are asked about at once: a coordinator answers one after the other, but the way there counts once.
+/// Groups that are asked about at once: a coordinator responds for one after the other, but the way there counts once.
 const GROUPS_AT_ONCE: usize = 32;
 
 /// A group and its offsets.

@@ -249,7 +249,7 @@ fn nothing_changes_while_paused() {
 }
 
 #[test]
-fn a_cluster_that_does_not_answer_leaves_what_was_seen() {
+fn a_cluster_that_does_not_respond_leaves_what_was_seen() {
     let mut app = app();
     let before = rows(&app);
     app.failed("the cluster did not respond".into());

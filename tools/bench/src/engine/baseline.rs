@@ -41,8 +41,8 @@ impl Baseline {
     /// `run_bytes` is what a round appends.
     pub(super) fn measure(dir: &Path, run_bytes: u64) -> io::Result<Self> {
         let (path, volume) = (dir.join("baseline"), jangbu_engine::disk::volume(dir)?);
-        let room = if volume.is_limited() { volume.free / 2 } else { u64::MAX };
-        let bytes = run_bytes.clamp(FILE_BYTES.0, FILE_BYTES.1).min(room);
+        let free_space = if volume.is_limited() { volume.free / 2 } else { u64::MAX };
+        let bytes = run_bytes.clamp(FILE_BYTES.0, FILE_BYTES.1).min(free_space);
         measure(&path, bytes).and_then(|found| fs::remove_file(&path).map(|()| found))
     }
 

@@ -89,13 +89,13 @@ impl Writers {
         payload: &Payload,
         window: Window,
     ) -> anyhow::Result<Self> {
-        let (timed, answers) = mpsc::channel(TIMED_MAX);
+        let (timed, receiver) = mpsc::channel(TIMED_MAX);
         let mut all = Self {
             producers,
             stop: Arc::new(AtomicBool::new(false)),
             flat_out: JoinSet::new(),
             paced: Vec::new(),
-            timed: load.rate.is_some().then_some(answers),
+            timed: load.rate.is_some().then_some(receiver),
         };
         for (at, producer) in (0..).zip(&all.producers) {
             let (producer, payload, topic) = (producer.clone(), payload.clone(), topic.to_owned());
@@ -193,14 +193,14 @@ async fn flat_out(
 ) -> jangbu_client::Result<()> {
     while !stop.load(Ordering::Relaxed) {
         let (partition, record) = payload.record(number, Instant::now());
-        // Its answer is counted by the producer.
+        // Its response is counted by the producer.
         drop(producer.send_to(&topic, partition, record).await?);
         number += of;
     }
     Ok(())
 }
 
-/// Times answers until all that were sent have one.
+/// Times responses until all that were sent have one.
 async fn collect(
     mut sent: mpsc::Receiver<Sent>,
     mut latencies: Latencies,
@@ -216,7 +216,7 @@ async fn collect(
                 None => open = false,
             },
             Some(done) = waiting.join_next() => {
-                latencies.done(done.expect("waiting for an answer does not panic")?);
+                latencies.done(done.expect("waiting for a response does not panic")?);
             }
         }
     }

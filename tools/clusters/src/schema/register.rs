@@ -11,7 +11,7 @@ use serde_json::json;
 use super::infer::{Inferred, infer};
 use super::{BadInput, connect, found, text};
 
-/// Room for the largest schema in UTF-16 with CRLF. The registry applies the exact limit.
+/// Space for the largest schema in UTF-16 with CRLF. The registry applies the exact limit.
 const FILE_BYTES_MAX: usize = 4 * SCHEMA_BYTES_MAX;
 
 pub(super) async fn register(args: &Candidate, json: bool) -> anyhow::Result<()> {

@@ -61,7 +61,7 @@ impl From<String> for Fault {
     }
 }
 
-/// The room for the JSON text of a row, before it grows.
+/// The space for the JSON text of a row, before it grows.
 const TEXT_BYTES: usize = 1024;
 
 struct ParquetRows {

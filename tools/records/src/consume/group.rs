@@ -176,7 +176,7 @@ fn end(ahead: &Spans, partition: i32) -> i64 {
 /// Whether the member has partitions and has read all of them to where they ended.
 fn is_done(consumer: &Consumer, ahead: &Spans) -> bool {
     let is_read = |TopicPartition { topic, partition }: &TopicPartition| {
-        // Before the first answer nobody knows whether the offset that was committed is still there.
+        // Before the first response nobody knows whether the offset that was committed is still there.
         consumer.lag(topic, *partition).is_some()
             && consumer.position(topic, *partition).is_some_and(|at| at >= end(ahead, *partition))
     };

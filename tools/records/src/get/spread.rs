@@ -28,7 +28,7 @@ impl Spread {
     /// Notes a listed record or tombstone.
     pub(super) fn note(&mut self, found: &Received) {
         let key = found.record.key.as_deref().unwrap_or_default();
-        let (has_value, has_room) = (found.record.value.is_some(), self.seen.len() < KEYS_MAX);
+        let (has_value, has_capacity) = (found.record.value.is_some(), self.seen.len() < KEYS_MAX);
         match self.seen.entry(self.hasher.hash_one(key)) {
             Entry::Occupied(first) if has_value || first.get().1 => {
                 self.repeats += 1;
@@ -36,7 +36,7 @@ impl Spread {
                 self.example.get_or_insert_with(|| (shown(), first.get().0, found.partition));
             }
             Entry::Occupied(_) => {}
-            Entry::Vacant(place) if has_room => _ = place.insert((found.partition, has_value)),
+            Entry::Vacant(place) if has_capacity => _ = place.insert((found.partition, has_value)),
             Entry::Vacant(_) => self.is_full = true,
         }
     }

@@ -1,6 +1,6 @@
 //! `jangbu produce --dry-run`: prints the first records and checks the others, without writing any.
 //!
-//! It needs no broker. If one answers, the topic's size limit, its retention and the keys of tombstones are checked too.
+//! It needs no broker. If one responds, the topic's size limit, its retention and the keys of tombstones are checked too.
 
 use std::time::Duration;
 

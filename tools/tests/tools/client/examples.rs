@@ -75,7 +75,7 @@ async fn the_admin_example_leaves_nothing_behind() {
     let broker = Broker::get();
     admin::run(&broker.address, &broker.name).await.unwrap();
     let client = broker.client().await;
-    // Kafka answers before every broker has heard of it.
+    // Kafka responds before every broker has heard of it.
     until_async(PATIENCE, "the topic goes away", async || {
         client.topic(&broker.name).await.is_err()
     })

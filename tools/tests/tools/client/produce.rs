@@ -79,7 +79,7 @@ async fn records_that_the_leader_or_nobody_acknowledges_are_written_in_order() {
         let parts = parts.await.unwrap();
         assert_eq!(parts.iter().map(|part| part.count).sum::<usize>(), 5000, "acks {acks}");
         let told = parts.iter().all(|part| part.first_offset.is_some());
-        assert_eq!(told, acks != Acks::None, "an offset is known from an answer");
+        assert_eq!(told, acks != Acks::None, "an offset is known from a response");
         assert_eq!(producer.close().await.records, 5000);
         let mut consumer = client.consumer(ConsumerConfig::default());
         consumer.assign(&topic, 0, 0);

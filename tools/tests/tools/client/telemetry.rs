@@ -72,7 +72,10 @@ async fn metrics_tell_of_connections_requests_batches_and_rebalances() {
     assert_eq!(kept.of(Count::BatchesProduced), kept.of(Count::BatchesFetched));
     assert_eq!(kept.of(Count::BytesProduced), kept.of(Count::BytesFetched));
     assert_eq!((kept.of(Count::Rebalances), kept.of(Count::ConnectionsFailed)), (1, 0));
-    assert!(kept.of(Count::Connections) >= 3, "one for quick answers, for fetches, for the group");
+    assert!(
+        kept.of(Count::Connections) >= 3,
+        "one for quick responses, for fetches, for the group"
+    );
     let answered = kept.answered.lock().unwrap().clone();
     for api in ["Metadata", "Produce", "Fetch", "ConsumerGroupHeartbeat", "OffsetCommit"] {
         assert!(answered.contains(api), "{api} is not in {answered:?}");

@@ -27,11 +27,11 @@ fn parked_records_survive_a_crash_of_every_broker_and_a_redrive_returns_them() {
     let mut queue = start(3);
     queue.ok("cluster health --wait 2m --ignore disks");
     (0..3).for_each(|partition| queue.produce("jobs", partition, &[job("rejected")]));
-    queue.answer("p", "jobs", 3, Reject);
+    queue.acknowledge("p", "jobs", 3, Reject);
     queue.produce("jobs", 0, &[job("accepted")]);
-    queue.answer("p", "jobs", 1, Accept);
+    queue.acknowledge("p", "jobs", 1, Accept);
     queue.produce("jobs", 0, &[job("released")]);
-    queue.answer("p", "jobs", 2, Release);
+    queue.acknowledge("p", "jobs", 2, Release);
     (0..3).for_each(|at| queue.cluster.kill(at));
     queue.cluster.start_all();
     queue.ok("cluster health --wait 2m --ignore disks");
@@ -44,7 +44,7 @@ fn parked_records_survive_a_crash_of_every_broker_and_a_redrive_returns_them() {
     assert_eq!(counts(&queue).0, 3);
     assert!(queue.ok("group redrive p").contains("sent back 3 parked records to p"));
     assert_eq!(json(&queue, "group redrive p --only-group")["redriven"], 0);
-    queue.answer("p", "jobs", 4, Accept);
+    queue.acknowledge("p", "jobs", 4, Accept);
     assert_eq!(counts(&queue), (0, 0));
     queue.unblocked();
 }
@@ -54,7 +54,7 @@ fn parked_records_go_with_retention_and_with_their_group() {
     let queue = start(1);
     let fail = || {
         queue.produce("jobs", 0, &[job("a")]);
-        queue.answer("p", "jobs", 1, Reject);
+        queue.acknowledge("p", "jobs", 1, Reject);
         assert_eq!(queue.check()["status"], "notice");
     };
     fail();

@@ -127,7 +127,7 @@ fn only_its_own_group_gets_a_job_back_as_often_as_it_fails() {
     queue.create_target(1);
     queue.add_group("other", false);
     queue.produce("jobs", 0, &[job("a"), job("b")]);
-    queue.answer("other", "jobs", 2, Acknowledgement::Accept);
+    queue.acknowledge("other", "jobs", 2, Acknowledgement::Accept);
     let lag = |group| {
         let offsets = queue.runtime.block_on(queue.client.share_offsets(group)).unwrap();
         offsets.values().map(|it| it.lag.unwrap()).sum::<i64>()
@@ -205,7 +205,7 @@ fn a_job_that_an_interrupted_run_has_requeued_is_not_requeued_again() {
     // What a run does before its commit.
     let place = jangbu_client::TopicPartition::new("jobs", 0);
     queue.runtime.block_on(queue.client.requeue_once("g", &place, &[(0, 1)])).unwrap();
-    queue.answer("g", "jobs", 1, Acknowledgement::Accept);
+    queue.acknowledge("g", "jobs", 1, Acknowledgement::Accept);
     queue.cluster.terminate(0);
     queue.cluster.restart(0);
     let lag = || queue.runtime.block_on(queue.client.share_offsets("g")).unwrap()[&place].lag;

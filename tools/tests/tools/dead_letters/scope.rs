@@ -26,7 +26,7 @@ fn later_failures_stay_and_a_scope_that_was_redriven_is_refused() {
     let fail = |jobs: usize, letters: usize| {
         queue.produce("jobs", 0, &vec![job("a"); jobs]);
         queue.reject("g", jobs);
-        queue.answer("p", "jobs", jobs, Reject);
+        queue.acknowledge("p", "jobs", jobs, Reject);
         queue.read("dlq.jobs", 0, letters);
     };
     fail(2, 2);

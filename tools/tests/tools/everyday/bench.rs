@@ -58,12 +58,12 @@ fn each_load_is_measured_and_leaves_no_topic() {
         assert!(run["acknowledged"].is_null(), "there is no rate, so nothing is due: {run}");
     }
 
-    let unanswered = bench(&broker, &["produce", "--acks", "0", "--rounds", "1"]);
+    let unacknowledged = bench(&broker, &["produce", "--acks", "0", "--rounds", "1"]);
     assert_eq!(
-        (&unanswered["load"]["acks"], &unanswered["load"]["idempotent"]),
+        (&unacknowledged["load"]["acks"], &unacknowledged["load"]["idempotent"]),
         (&"0".into(), &false.into())
     );
-    assert!(number(&unanswered["sides"][0]["runs"][0], "/mb_per_s") > 0.0);
+    assert!(number(&unacknowledged["sides"][0]["runs"][0], "/mb_per_s") > 0.0);
 
     let consumed = bench(
         &broker,
@@ -74,7 +74,7 @@ fn each_load_is_measured_and_leaves_no_topic() {
     for what in ["latency", "mixed"] {
         let told = bench(&broker, &[what, "--rate", "500", "--partitions", "2", "--rounds", "1"]);
         let run = &told["sides"][0]["runs"][0];
-        // What was due in the second that was measured, each of them answered and read.
+        // What was due in the second that was measured, each of them acknowledged and read.
         assert_eq!(run["acknowledged"]["count"], 500, "{run:#}");
         assert_eq!(run["end_to_end"]["count"], 500, "{run:#}");
         assert!(number(run, "/acknowledged/p99_ms") >= number(run, "/acknowledged/p50_ms"));

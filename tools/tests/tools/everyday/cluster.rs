@@ -14,7 +14,7 @@ fn brokers_topics_and_groups_are_seen_at_a_glance() {
     let first = format!("{topic}:0");
     broker.ok(&["group", "reset", topic, "--topic", &first, "--to-offset", "4"]);
 
-    // No node answers HTTP there, and none of another broker does.
+    // No node serves HTTP there, and none of another broker does.
     let top = ["top", "--once", "--interval", "1", "--http", "127.0.0.1:1", "--json"];
     let seen = &lines(&broker.ok(&top))[0];
     let row = |view: &str, name: &str| {

@@ -126,7 +126,7 @@ fn definition(node: &Node, dir: &Path) -> Checked<(usize, Definition)> {
         (Some(inline), None) => (inline, None, inline.text()?.to_owned()),
         (None, Some(file)) => {
             let path = dir.join(file.name()?);
-            // Room for UTF-16 and CRLF; the parser applies the exact limit.
+            // Space for UTF-16 and CRLF; the parser applies the exact limit.
             let read = text::read(Some(&path), 4 * SCHEMA_BYTES_MAX);
             (file, Some(path), read.map_err(|error| file.wrong(format!("{error:#}")))?)
         }

@@ -67,7 +67,7 @@ impl Parquet {
 }
 
 impl Sink for Parquet {
-    /// A single value stays in `_value`, and so does a record for whose columns there is no room.
+    /// A single value stays in `_value`, and so does a record for whose columns there is no space.
     fn add(&mut self, resolved: &Resolved, payload: &[u8]) -> bool {
         let (schema, Saved { columns, last_id }) = (&resolved.schema, &mut self.saved);
         let id = (resolved.id >= 0).then_some(i64::from(resolved.id));
