@@ -48,14 +48,17 @@ impl Held {
     ) -> Result<bool> {
         if position.overlap.is_none() {
             return Ok(true);
-        } else if self.contains(head, position, received, checksum).await? {
-            return Ok(false);
         }
-        let overlap = position.overlap.as_mut();
-        if let Some(read) = overlap.and_then(|it| it.read.get_mut(index(received.partition))) {
-            *read = 0;
+        let is_new = !self.contains(head, position, received, checksum).await?;
+        let at = index(received.partition);
+        if let Some(overlap) = position.overlap.as_mut().filter(|it| at < it.read.len()) {
+            let start = std::mem::take(&mut overlap.unproven[at]);
+            if is_new {
+                overlap.read[at] = 0;
+                position.gaps.extend((start > 0).then_some((received.partition, 0, start)));
+            }
         }
-        Ok(true)
+        Ok(is_new)
     }
 
     async fn contains(
@@ -101,7 +104,8 @@ impl Held {
                     *span = (span.0.min(row.0), span.1.max(row.0));
                     if from.get(at).is_none_or(|from| row < *from) {
                         return;
-                    } else if lowest[at].len() < size {
+                    }
+                    if lowest[at].len() < size {
                         lowest[at].push(row);
                     } else if let Some(mut top) = lowest[at].peek_mut() {
                         *top = row.min(*top);
@@ -125,7 +129,8 @@ impl Held {
 
 /// The limits of the rows that the table has in the first `partitions` partitions.
 pub(crate) async fn overlap(head: &Head, partitions: usize) -> Result<Overlap> {
-    let mut overlap = Overlap { ends: vec![0; partitions], read: Vec::new(), newest_ms: i64::MIN };
+    let mut overlap =
+        Overlap { ends: vec![0; partitions], newest_ms: i64::MIN, ..Overlap::default() };
     for file in head.data().collect::<Vec<_>>() {
         let widen = |at: usize, (offset, _): Row, timestamp_ms: Option<i64>| {
             if at >= overlap.ends.len() {

@@ -48,6 +48,10 @@ pub(crate) async fn resume(table: &Table, head: &mut Head, is_stopped: bool) -> 
             from < to
         });
         overlap.read = (0..survey.starts.len()).map(|at| position.read(at)).collect();
+        let is_other = position.topic_id != survey.topic_id;
+        let unproven =
+            |(&start, &read): (&i64, &i64)| if is_other && start < read { start } else { 0 };
+        overlap.unproven = survey.starts.iter().zip(&overlap.read).map(unproven).collect();
         position.partitions = cursors(&survey.starts);
         position.overlap = Some(overlap);
     } else {

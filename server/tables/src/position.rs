@@ -41,13 +41,15 @@ pub(crate) struct Position {
 }
 
 /// Which records may be rows although the position is before them.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) struct Overlap {
     /// By partition, the offset after its last row.
     pub(crate) ends: Vec<i64>,
     /// By partition, how far it had been read; 0 once it has a record that was no row. Retention below that leaves no gap.
     pub(crate) read: Vec<i64>,
+    /// By partition, the start of another topic's log, until its first record tells whether it continues the table's.
+    pub(crate) unproven: Vec<i64>,
     /// The highest timestamp of a row.
     pub(crate) newest_ms: i64,
 }

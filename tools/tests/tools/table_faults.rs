@@ -331,14 +331,15 @@ async fn a_resume_adds_what_a_replay_has_corrected_and_hides_no_gap() {
     add(&mut site, &[(6, "g")]);
     site.sync("after retention").await;
 
-    replay(&site.node, "aXcdefghij");
-    site.node.ok(&["topic", "trim", "t:1", "--before-offset", "9"]);
-    assert!(site.table().resume().await.unwrap());
-    let gaps = site.try_sync().await.unwrap().gaps;
-    assert_eq!(
-        Vec::from_iter(gaps.iter().map(|gap| (gap.partition, gap.from, gap.to))),
-        [(1, 7, 9)]
-    );
+    // A log that starts after the table's position, and another log that starts before it.
+    for (values, start, gap) in [("aXcdefghij", "9", (1, 7, 9)), ("wxyz", "2", (1, 0, 2))] {
+        replay(&site.node, values);
+        site.node.ok(&["topic", "trim", "t:1", "--before-offset", start]);
+        assert!(site.table().resume().await.unwrap());
+        let gaps = site.try_sync().await.unwrap().gaps;
+        assert_eq!(Vec::from_iter(gaps.iter().map(|it| (it.partition, it.from, it.to))), [gap]);
+        assert!(site.table().resume().await.unwrap());
+    }
 }
 
 #[tokio::test]
