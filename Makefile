@@ -126,7 +126,7 @@ bench-backup: build ## Measure backup, restore and tiered storage against Seawee
 bench-misses: build ## Count the simulated cache misses and the allocations of a keyed batch; OPTIONS=--help
 	@$(BENCH) misses $(OPTIONS)
 
-bench-page: ## Write the tables of docs/benchmarks.md and README.md from a run's results; RAW=FILE
+bench-page: ## Write the tables of README.md, docs/benchmarks.md and benches/RESULTS.md from a run's results; RAW=FILE
 	@$(BENCH) page '$(RAW)'
 
 bench-micro: ## Run the microbenchmarks of the engine

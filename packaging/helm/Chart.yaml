@@ -5,5 +5,4 @@ type: application
 version: 0.6.0
 appVersion: 0.6.0
 kubeVersion: ">=1.28.0-0"
-home: https://github.com/jangbu/jangbu
 keywords: [kafka, log, streaming]
