@@ -15,7 +15,7 @@ mod tests;
 use std::fmt;
 
 pub use keys::{Budget, Keys};
-pub use policy::{CONFIGS, Policy, shortens};
+pub use policy::{CONFIGS, OFFSETS_RETENTION, Policy, RESUMING, shortens};
 
 /// A record that would expire this soon after a change counts as deleted by it: nobody could undo the change in time.
 pub const GRACE_MS: i64 = 30_000;
@@ -72,7 +72,7 @@ pub struct Change {
     pub after: Policy,
     /// Whether it gets more partitions.
     pub grows: bool,
-    /// Whether the change may end a pause of retention, as after a restore. Then a longer retention time can delete too.
+    /// Whether the change may end a pause of retention and compaction, as after a restore. Then a longer time can delete too.
     pub resumes: bool,
 }
 
@@ -87,7 +87,8 @@ impl Change {
         let resumed =
             after.retention_ms.filter(|_| resumes).map(|ms| now_ms.saturating_sub_unsigned(ms));
         let starts = after.compacts && !before.compacts;
-        let is_sooner = after.compacts && after.compaction_lag_ms < before.compaction_lag_ms;
+        let is_sooner =
+            after.compacts && (resumes || after.compaction_lag_ms < before.compaction_lag_ms);
         let forgets = after.compacts && !starts && after.tombstone_ms < before.tombstone_ms;
         let is_keyed = before.compacts || after.compacts || after.is_indexed;
         // Without a delay even future timestamps can go, and the largest delay stands for an unknown one.

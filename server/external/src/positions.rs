@@ -32,7 +32,7 @@ pub struct Invalid {
 }
 
 impl Positions {
-    /// Also accepts what editors and spreadsheets add: a byte-order mark, a header, blank rows, semicolons and tabs.
+    /// Also accepts what editors and spreadsheets add: a byte-order mark, a header, blank rows and columns, semicolons and tabs.
     pub fn parse(text: &str) -> Result<Self, Invalid> {
         let whole = |reason: &str| Invalid { line: 0, reason: reason.to_owned() };
         if text.contains('\0') {
@@ -46,8 +46,11 @@ impl Positions {
         reader.has_headers(false).flexible(true).delimiter(delimiter);
         let (mut groups, mut width) = (BTreeMap::<String, Offsets>::new(), None);
         for row in reader.from_reader(text.as_bytes()).into_records() {
-            let row = row.map_err(|error| whole(&error.to_string()))?;
-            if row.iter().all(|cell| cell.trim().is_empty()) || width.is_none() && is_header(&row) {
+            let mut row = row.map_err(|error| whole(&error.to_string()))?;
+            row.truncate(
+                row.len() - row.iter().rev().take_while(|it| it.trim().is_empty()).count(),
+            );
+            if row.is_empty() || width.is_none() && is_header(&row) {
                 continue;
             }
             let columns = *width.get_or_insert(row.len());
@@ -177,6 +180,7 @@ mod tests {
         for text in [
             "\u{feff}t,0,5\r\nt,10,1099511627776\r\n\r\n",
             "Topic;Partition;Offset\r\"t\";\"0\";\"5\"\rt;10;1099511627776\r;;",
+            "topic,partition,offset,\nt,0,5, ,\nt,10,1099511627776",
             "\nt\t10\t1099511627776\nt\t0\t 5 \nt\t0\t5",
             "GROUP,TOPIC,PARTITION,OFFSET\ng,t,0,5\nother,t,0,6\ng,t,10,1099511627776",
         ] {

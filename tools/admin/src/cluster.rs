@@ -20,6 +20,8 @@ use jangbu_connection::connect;
 use jangbu_terminal::output;
 use serde_json::json;
 
+pub use self::plan::hides_topics;
+
 /// How often progress is looked at.
 const LOOK: Duration = Duration::from_millis(200);
 /// How long the metadata of a broker may lag behind a completed reassignment.

@@ -14,7 +14,7 @@ use jangbu_terminal::{confirm, output};
 use jangbu_wire::loss::Loss;
 use serde_json::{Value, json};
 
-pub use self::count::losses;
+pub use self::count::{is_paused, losses};
 
 /// The findings that are printed without `--json`.
 const SHOWN_MAX: usize = 50;

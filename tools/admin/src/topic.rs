@@ -5,11 +5,15 @@ mod partitions;
 mod restore;
 pub(crate) mod warning;
 
-use futures_util::future::LocalBoxFuture;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::{LocalBoxFuture, join_all};
 use jangbu_cli::{Brokers, ListArgs, TopicCommand};
 use jangbu_client::{
     BrokerId, Client, ConfigEntry, ConfigResource, ConfigSource, ErrorCode, Gaps, Isolation,
-    Partition, Position, TopicPartition, TopicStorage,
+    Partition, Position, Topic, TopicPartition, TopicStorage,
 };
 use jangbu_connection::connect;
 use jangbu_terminal::incomplete;
@@ -17,6 +21,9 @@ use jangbu_terminal::output::{self, plural, say};
 use serde_json::{Value, json};
 
 use crate::cluster;
+
+/// How long `topic sizes` waits for a broker.
+const SIZES_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Runs one of the topic commands.
 pub fn run(command: &TopicCommand, json: bool) -> LocalBoxFuture<'_, anyhow::Result<()>> {
@@ -72,10 +79,48 @@ async fn list(args: &ListArgs, json: bool) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// The sum of each topic's replicas. A broker that is down or does not respond is reported.
+async fn storage(
+    client: &Client,
+    topics: &[Arc<Topic>],
+    json: bool,
+) -> anyhow::Result<BTreeMap<String, TopicStorage>> {
+    let partitions = topics.iter().flat_map(|topic| &topic.partitions);
+    let holders: BTreeSet<BrokerId> = partitions.flat_map(|it| &it.replicas).copied().collect();
+    let brokers = client.describe_cluster().await?.brokers;
+    let mut reports = Vec::new();
+    for &id in &holders {
+        let is_alive = brokers.iter().any(|it| it.id == id && it.alive);
+        let report = tokio::time::timeout(SIZES_TIMEOUT, client.storage_of_broker(id));
+        reports.push(async move { if is_alive { report.await.ok() } else { None } });
+    }
+    let mut sums: BTreeMap<String, TopicStorage> =
+        topics.iter().map(|topic| (topic.name.clone(), TopicStorage::default())).collect();
+    for (id, report) in holders.iter().zip(join_all(reports).await) {
+        let replicas = match report {
+            Some(Ok(storage)) => storage.partitions,
+            Some(Err(error)) if !error.is_retriable() => return Err(error.into()),
+            _ => {
+                let text =
+                    format!("broker {} does not respond, so the sizes lack its replicas", id.0);
+                incomplete::report(&text, json);
+                continue;
+            }
+        };
+        for (place, size) in replicas {
+            let Some(sum) = sums.get_mut(&*place.topic) else { continue };
+            sum.logical.live_bytes += size.logical.live_bytes;
+            sum.compressed.live_bytes += size.compressed.live_bytes;
+            sum.compressed.stored_bytes += size.compressed.stored_bytes;
+        }
+    }
+    Ok(sums)
+}
+
 async fn sizes(brokers: &Brokers, json: bool) -> anyhow::Result<()> {
     let client = connect(brokers).await?;
-    let (topics, storage) = (client.list_topics().await?, client.storage_of_topics().await?);
-    // The storage counts replicas, and only those of the brokers that are up.
+    let topics = client.list_topics().await?;
+    let storage = storage(&client, &topics, json).await?;
     let sizes = topics.iter().filter_map(|topic| Some((topic, storage.get(&topic.name)?)));
     let waiting = |size: &TopicStorage| {
         size.compressed.stored_bytes.saturating_sub(size.compressed.live_bytes)

@@ -22,7 +22,8 @@ All partitions are searched, so neither the producer's partitioner nor partition
 key index, or on another broker, is read from its beginning. Nothing is written unless every partition could be searched.
 
 The command says by when the values are gone from the log, the disks and the backups, or why there is no such time. It
-lists the dead-letter topics and mirrors that have copies, and what it could not check.
+lists the dead-letter topics and mirrors that have copies, and what it could not check. If a denial or a broker's failure
+kept it from checking one of these, it exits with 1, although the key is deleted.
 
 The exit code is 5 if no partition has a value of the key. Earlier values and copies may remain, so that report is then
 printed on standard error.

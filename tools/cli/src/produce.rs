@@ -39,7 +39,8 @@ format. Subdirectories named like year=2026 add a column to their rows, except i
 --keep-partitions creates a missing topic with the partitions of the export, and checks that an existing one has enough.
 
 Records whose timestamps are past the topic's retention are refused until you confirm, at a terminal or with --yes. Files
-are checked before anything is written; a pipe or a command is stopped before the first such record.
+are checked before anything is written; a pipe or a command is stopped before the first such record. Without --yes, a load
+that exceeds retention.bytes is written, but exits with 1.
 
 A tombstone without a partition fails if another partition has its key; `jangbu key delete` deletes it wherever it is. This
 applies to --tombstones, and to any null value for a topic that is compacted or has a key index.

@@ -85,7 +85,7 @@ pub struct ServeArgs {
     /// plus 1.5 times this, plus 1 MiB per replica [default: 1% of system memory or of the cgroup's limit, at least 256 MiB]
     #[arg(long, env = "JANGBU_MEMORY", value_name = "BYTES", value_parser = jangbu_base::config::parse_bytes)]
     pub memory: Option<usize>,
-    /// Disk space to keep free; writes are rejected when less is available [default: 5%, see docs/reference/configuration.md]
+    /// Disk space to keep free; writes are rejected when less is available [default: 5%, see docs/reference/disk-space.md]
     #[arg(long, env = "JANGBU_DISK_RESERVE", value_name = "BYTES", value_parser = jangbu_base::config::parse_bytes)]
     pub disk_reserve: Option<usize>,
     /// Erase deleted, expired and compacted records from all files within this time, for example 12h or 30d [default: 7d]

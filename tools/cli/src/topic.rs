@@ -64,6 +64,8 @@ Examples:
     Grow(GrowArgs),
     /// Permanently delete the oldest records of a topic.
     #[command(after_help = "\
+At a terminal, it counts the records and asks first. A script is not asked.
+
 Examples:
   jangbu topic trim flights --before-time 2026-01-31T12:00:00Z
   jangbu topic trim flights:0,2 --before-offset 1000
@@ -180,6 +182,8 @@ pub struct TrimArgs {
     /// Delete all current records
     #[arg(long, group = "until")]
     pub all: bool,
+    #[command(flatten)]
+    pub consent: Consent,
     #[command(flatten)]
     pub brokers: Brokers,
 }

@@ -4,6 +4,7 @@ pub(crate) mod decode;
 mod export;
 mod group;
 mod last;
+mod pipe;
 mod print;
 mod search;
 mod share;

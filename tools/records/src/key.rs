@@ -2,7 +2,7 @@
 //!
 //! Invariants:
 //! - Nothing is written unless every partition was searched.
-//! - A fact that cannot be read makes the verdict say so, and never fails the deletion.
+//! - A fact that cannot be read makes the verdict say so, and never stops the deletion. The command then exits with 1.
 
 mod facts;
 pub(crate) mod holders;
@@ -22,7 +22,7 @@ use jangbu_client::{Client, ClusterHealth, ConfigResource, ProducerConfig, Recor
 use jangbu_connection::{connect, health};
 use jangbu_schemas::key_forms::Form;
 use jangbu_terminal::explain::NotFound;
-use jangbu_terminal::output;
+use jangbu_terminal::{incomplete, output};
 use serde::Serialize;
 use serde_json::json;
 
@@ -53,6 +53,9 @@ pub struct Outcome {
     /// Empty if the key has no value.
     partitions: BTreeSet<i32>,
     erasure: Verdict,
+    /// The places that this run has failed to check for copies.
+    #[serde(skip)]
+    failures: Vec<String>,
 }
 
 /// Runs a subcommand of `jangbu key`.
@@ -67,7 +70,8 @@ async fn execute(args: &DeleteArgs, json: bool) -> anyhow::Result<()> {
     let request =
         Request { topic: topic.clone(), topic_id: None, forms, dry_run, search_time: None };
     let client = connect(&args.brokers).await?;
-    let Outcome { partitions, erasure } = delete(&client, &request, health(&args.brokers)).await?;
+    let Outcome { partitions, erasure, failures } =
+        delete(&client, &request, health(&args.brokers)).await?;
     let shown = output::visible(&name);
     if partitions.is_empty() {
         // Earlier values and copies may remain.
@@ -77,6 +81,9 @@ async fn execute(args: &DeleteArgs, json: bool) -> anyhow::Result<()> {
             erasure.to_string()
         });
         bail!(NotFound(format!("key {shown} has no value in any partition of {topic}")));
+    }
+    for place in &failures {
+        incomplete::report(&format!("not checked for the key: {}", output::visible(place)), json);
     }
     let verb = if dry_run { "would delete" } else { "deleted" };
     output::say(
@@ -96,9 +103,13 @@ pub fn delete<'a>(
         let (name, time) = (&request.topic, request.search_time.unwrap_or(Duration::MAX));
         let topic = client.topic(name).await?;
         let found = tokio::time::timeout(time, search(client, request, topic.partitions.len()));
-        let found = found.await.map_err(|_| {
+        let (found, is_whole) = found.await.map_err(|_| {
             anyhow!("{name} was not searched in time, so nothing was written; run `jangbu key delete`, which has no time limit")
         })??;
+        ensure!(
+            is_whole || request.dry_run || !found.is_empty(),
+            "the key has no value in its usual spacings, and {name} is too large to scan for others in time; give its exact bytes"
+        );
         let partitions = found.iter().flat_map(|(_, partitions)| partitions).copied().collect();
         if !request.dry_run {
             let (id, now) =
@@ -111,10 +122,15 @@ pub fn delete<'a>(
                 write_tombstones(client, name, key, partitions).await?;
             }
         }
-        let facts = facts::gather(client, request, &topic, &partitions, health.await).await;
+        let mut facts = facts::gather(client, request, &topic, &partitions, health.await).await;
+        if !is_whole {
+            facts.unchecked.push(format!(
+                "other spacings of this JSON key in {name}, which is too large to scan in time; search for them, and delete each by its exact bytes"
+            ));
+        }
         let erasure = verdict::verdict(&facts);
         let erasure = if found.is_empty() { erasure.of_absent_key() } else { erasure };
-        Ok(Outcome { partitions, erasure })
+        Ok(Outcome { partitions, erasure, failures: facts.unchecked })
     })
 }
 
@@ -124,12 +140,12 @@ impl Request {
     }
 }
 
-/// Each stored form of the key, with the partitions that have a value of it.
+/// Each stored form of the key, with the partitions that have a value of it, and whether these are all its spacings.
 async fn search(
     client: &Client,
     request: &Request,
     partitions: usize,
-) -> anyhow::Result<Vec<(Bytes, BTreeSet<i32>)>> {
+) -> anyhow::Result<(Vec<(Bytes, BTreeSet<i32>)>, bool)> {
     // A scan also meets spacings of a JSON key that no form has.
     let keys = Mutex::new(BTreeSet::from_iter(request.forms.iter().map(|it| it.bytes.clone())));
     let is_key = |key: &[u8], _: i32| {
@@ -143,8 +159,8 @@ async fn search(
         is_key
     };
     let is_shown = request.search_time.is_none();
-    let mut scanned = None;
-    if request.forms.iter().any(|form| form.is_json) {
+    let (is_json, mut scanned) = (request.forms.iter().any(|form| form.is_json), None);
+    if is_json {
         // A key index cannot find those. Half of the time is left for it.
         let scan = Holders::scan(client, &request.topic, partitions, &is_key);
         let time = request.search_time.map_or(Duration::MAX, |time| time / 2);
@@ -164,7 +180,7 @@ async fn search(
         let partitions = holders.of(&key).await?;
         found.extend((!partitions.is_empty()).then_some((key, partitions)));
     }
-    Ok(found)
+    Ok((found, !(is_json && holders.is_indexed())))
 }
 
 async fn write_tombstones(

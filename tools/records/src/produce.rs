@@ -7,13 +7,14 @@
 //! Invariants:
 //! - Every regular file is opened, and its header checked, before the first record is written.
 //! - A row that would expire at once or reach the wrong partition is never sent unasked. Files that are likely to have one are read twice.
-//! - The run succeeds only if all input was read and every record was acknowledged.
+//! - The run succeeds only if all input was read and every record was acknowledged, and if they fit into `retention.bytes`.
 //! - A transaction never reads a pipe, whose writer may have failed unseen. Nor does its command.
 
 mod destination;
 mod dry_run;
 mod expiry;
 mod limits;
+mod overflow;
 mod pace;
 mod placement;
 mod source;
@@ -41,6 +42,7 @@ use jangbu_terminal::progress::{Progress, Unit};
 
 use destination::Destination;
 use limits::TopicConfigs;
+use overflow::Written;
 use pace::Pace;
 use placement::Placement;
 use source::Source;
@@ -84,6 +86,7 @@ struct Run<'a> {
     unchecked: Option<Placement<'a>>,
     producer: Writer,
     deliveries: VecDeque<BatchDelivery>,
+    written: Written,
     progress: Option<Progress>,
     /// None when records go out as fast as they come.
     pace: Option<Pace>,
@@ -145,6 +148,7 @@ async fn execute(args: &ProduceArgs, command: Option<&Command>, json: bool) -> a
         unchecked: (!is_surveyed).then_some(placement),
         producer: writer,
         deliveries: VecDeque::new(),
+        written: Written::default(),
         progress: total.map(|total| Progress::new(total, Unit::Bytes)),
         pace: args.rate.map(|rate| Pace::new(rate, started)),
         limit: options.limit,
@@ -169,6 +173,9 @@ async fn execute(args: &ProduceArgs, command: Option<&Command>, json: bool) -> a
         elapsed: started.elapsed(),
         transaction: ended.as_ref().map(|(id, outcome)| (id.as_str(), *outcome)),
     };
+    if let Some(limit) = run.destination.size_limit().filter(|_| done.is_ok()) {
+        run.written.check(&client, &args.topic, limit, summary.stats, json).await;
+    }
     // An earlier error takes precedence over a closed standard output.
     done.and(summary.print(json))
 }
@@ -331,7 +338,7 @@ impl Run<'_> {
     async fn settle(&mut self, keep: usize) -> anyhow::Result<()> {
         while self.deliveries.len() > keep {
             if let Some(delivery) = self.deliveries.pop_front() {
-                delivery.await?;
+                self.written.add(&delivery.await?);
             }
         }
         Ok(())

@@ -175,6 +175,10 @@ async fn return_parked(
             format!("the redrive stopped after {done}; another run continues from there")
         })?;
         summary.add_parked(place, records, finished);
+        // The count of joined ranges is an estimate, and they are a fault anyway.
+        if finished == 0 {
+            summary.lost += limit.min(offset.parked).saturating_sub(records);
+        }
     }
     Ok(())
 }

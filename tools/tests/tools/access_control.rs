@@ -97,11 +97,15 @@ fn the_shortcuts_allow_producing_and_consuming_until_they_are_removed() {
     assert_eq!(exit_code(&node, alice, "acl list"), 1);
 
     let deny = |name| format!("acl add --deny-principal {name} --operation read --group slips");
-    for principal in ["Groups:temps", "Group:a,Group:b"] {
+    for principal in ["Groups:temps", "Group:a,Group:b", "Group:temp*", "intern*"] {
         assert_eq!(exit_code(&node, ADMIN, &deny(principal)), 2, "{principal}");
     }
-    assert_eq!(exit_code(&node, ADMIN, "quota set --name user=User:a producer_byte_rate=1"), 2);
-    let warning = String::from_utf8(run_as(&node, ADMIN, &deny("Group:temp*"), "").stderr).unwrap();
+    for entity in ["user=User:a", "client-id=*"] {
+        let line = format!("quota set --name {entity} producer_byte_rate=1");
+        assert_eq!(exit_code(&node, ADMIN, &line), 2, "{entity}");
+    }
+    let allow = "acl add --allow-principal Group:temp* --operation read --group slips";
+    let warning = String::from_utf8(run_as(&node, ADMIN, allow, "").stderr).unwrap();
     assert!(warning.contains("warning: principal \"Group:temp*\""), "{warning}");
     assert!(warning.contains("no groups claim is set"), "{warning}");
     admin(&node, "acl remove --group slips", "");
@@ -140,9 +144,29 @@ fn a_broker_is_not_drained_by_a_user_who_cannot_see_all_its_topics() {
         let errors = String::from_utf8_lossy(&output.stderr);
         assert!(output.status.code() == Some(1) && errors.contains("not describe"), "{output:?}");
     }
+    let export = "cluster export --skip configs,users,schemas";
+    let partial = run_as(&node, ops, export, "");
+    let errors = String::from_utf8_lossy(&partial.stderr);
+    assert!(partial.status.code() == Some(1) && errors.contains("lacks the topics"), "{partial:?}");
+    assert_eq!(exit_code(&node, ADMIN, export), 0);
     let status = run_as(&node, ops, "cluster status --json", "").stdout;
     let broker = &serde_json::from_slice::<Value>(&status).unwrap()["brokers"][0];
     assert_eq!((&broker["replicas"], &broker["draining"]), (&json!(2), &json!(false)));
+}
+
+#[test]
+fn a_key_deletion_that_may_not_look_for_copies_is_made_but_fails() {
+    let node = secured().start();
+    let app = ("app", "secret");
+    admin(&node, "user create app --new-password-file -", app.1);
+    admin(&node, "acl add --allow-principal app --operation all --topic t", "");
+    admin(&node, "topic create t", "");
+    admin(&node, "produce t -K:", "ada:v\n");
+    assert_eq!(exit_code(&node, ADMIN, "key delete t ada --dry-run"), 0);
+    let output = run_as(&node, app, "key delete t ada", "");
+    let errors = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.code() == Some(1) && errors.contains("not checked"), "{output:?}");
+    assert_eq!(exit_code(&node, ADMIN, "key delete t ada"), 5);
 }
 
 #[tokio::test]

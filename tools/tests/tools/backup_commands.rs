@@ -140,7 +140,12 @@ fn a_restored_topic_is_compacted_only_after_its_pause() {
     };
     until("compaction", || (is_compacted("table") && is_compacted("unpaused")).then_some(()));
     assert!(!is_compacted("paused"));
-    ok("config set topic paused max.compaction.lag.ms=2");
+    let resume = "config set topic paused max.compaction.lag.ms=2";
+    assert_exit(&run(&cluster, resume), 2, "delete 2 of 3 records");
+    let file = "topics: [{name: paused, configs: {max.compaction.lag.ms: 2}}]";
+    assert_exit(&cluster.feed(&["apply", "-"], file), 4, "delete 2 of 3 records");
+    ok("config set topic unpaused max.compaction.lag.ms=2");
+    ok(&format!("{resume} --yes"));
     until("the end of the pause", || is_compacted("paused").then_some(()));
 }
 
@@ -175,6 +180,35 @@ fn a_broker_with_other_flags_changes_nothing_and_fails_health() {
     });
     assert_exit(&run(&cluster, "backup configure --off"), 0, "off");
     cluster.ok(&["cluster", "health", "--wait", "1m"]);
+}
+
+#[test]
+fn a_broker_with_tiered_records_cannot_stop_while_another_lacks_the_object_store() {
+    let store = TempDir::new().unwrap();
+    let (mut cluster, _) = start(3, &store);
+    cluster.ok(&[
+        "config",
+        "set",
+        "topic",
+        "t",
+        "remote.storage.enable=true",
+        "local.retention.ms=1",
+    ]);
+    back_up(&cluster, "one");
+    until("the record is tiered", || {
+        run(&cluster, "backup now");
+        cluster.ok(&["topic", "describe", "t"]).contains("only in").then_some(())
+    });
+    cluster.ok(&["cluster", "health", "--can-stop", "1", "--wait", "2m"]);
+    cluster.terminate(2);
+    cluster.flags.clear();
+    cluster.restart(2);
+    until("the finding", || {
+        let output = run(&cluster, "cluster health --can-stop 1");
+        let is_named = String::from_utf8_lossy(&output.stdout).contains("store is set: broker 3");
+        (is_named && output.status.code() == Some(1)).then_some(())
+    });
+    cluster.ok(&["cluster", "health", "--can-stop", "3", "--wait", "2m"]);
 }
 
 #[test]

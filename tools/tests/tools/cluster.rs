@@ -114,3 +114,16 @@ fn a_topic_is_described_while_one_of_its_partitions_has_no_leader() {
     }
     assert!(partitions.iter().any(|partition| partition["leader"].is_null()), "{told}");
 }
+
+#[test]
+fn the_sizes_of_topics_are_shown_without_a_broker_that_has_just_died() {
+    let mut cluster = Cluster::start(3, &[]);
+    cluster.ok(&["topic", "create", "t", "--partitions", "1", "--replication-factor", "3"]);
+    cluster.ok_with(&["produce", "t"], "a\n");
+    cluster.kill(2);
+    let output = cluster.node(0).run(&["topic", "sizes", "--json"]);
+    let errors = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.code() == Some(1) && errors.contains("broker 3"), "{output:?}");
+    let size: Value = serde_json::from_slice(&output.stdout).unwrap();
+    assert!(size["logical_bytes"].as_u64() > Some(0), "{size}");
+}

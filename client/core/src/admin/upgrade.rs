@@ -10,6 +10,21 @@ use crate::{Client, Error, Result};
 const FEATURE: &str = "jangbu.version";
 
 impl Client {
+    /// The cluster's metadata version; `None` if it is not jangbu.
+    ///
+    /// # Errors
+    /// Those of the connection.
+    #[doc(hidden)]
+    pub async fn metadata_version(&self) -> Result<Option<i16>> {
+        let about = || "read the metadata version".to_owned();
+        self.retry(about, async || {
+            let features = self.cluster().controller().await?.call(&versions_request()).await?;
+            let found = features.finalized_features.iter().find(|it| it.name.as_str() == FEATURE);
+            Ok(found.map(|it| it.max_version_level))
+        })
+        .await
+    }
+
     /// Raises the metadata version to the newest that a broker supports, and returns the previous and the new one.
     /// Earlier releases are refused from then on.
     ///

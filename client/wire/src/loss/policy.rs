@@ -10,6 +10,12 @@ pub const CONFIGS: [&str; 6] = [
     "remote.storage.enable",
 ];
 
+/// A change of a topic's own value of one of these ends the pause of retention and compaction after a restore.
+pub const RESUMING: [&str; 3] = ["retention.ms", "min.compaction.lag.ms", "max.compaction.lag.ms"];
+
+/// The broker config that decides how long committed offsets remain. A group that has lost them can skip records.
+pub const OFFSETS_RETENTION: &str = "offsets.retention.minutes";
+
 /// Which records a topic keeps. The default keeps all of them.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
 pub struct Policy {

@@ -60,6 +60,9 @@ fn only_a_change_that_keeps_less_has_a_cause() {
 fn a_longer_retention_time_deletes_if_it_ends_a_pause() {
     let resuming = Change { resumes: true, ..change("retention.ms=30", "retention.ms=31") };
     assert_eq!(resuming.causes(NOW), [Cause::Age { before_ms: NOW - 31 }]);
+    let compacted = change("cleanup.policy=compact", "cleanup.policy=compact");
+    let causes = Change { resumes: true, ..compacted }.causes(NOW);
+    assert_eq!(causes, [Cause::Compaction { before_ms: None }]);
 }
 
 #[test]

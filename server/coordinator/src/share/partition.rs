@@ -271,9 +271,13 @@ impl SharePartition {
         Some(result)
     }
 
+    pub(super) fn gaps(&self) -> Gaps {
+        self.log.gaps(&self.gaps)
+    }
+
     /// Finishes the records that are no longer in the log, and reports them as lost.
     pub(super) fn follow_log_start(&self, inner: &mut Inner, log_start: i64) {
-        let gaps = self.log.gaps(&self.gaps);
+        let gaps = self.gaps();
         if let Some(records @ 1..) =
             self.update(inner, |window, _| window.overtake(log_start, &gaps))
         {

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use jangbu_boxed::boxed;
+use jangbu_wire::gaps::Gaps;
 use jangbu_wire::messages::{REQUEUE_FORGET, REQUEUE_ONCE, REQUEUE_PARKED, RequeueRecordsRequest};
 use kafka_protocol::ResponseError;
 use tokio::time::timeout;
@@ -39,12 +40,12 @@ impl Deliveries {
         loaded.unwrap_or(Err(ResponseError::RequestTimedOut)).map_err(explain)?;
         // A request that changes nothing has no write that would reveal a reset or a later leader.
         share.verify().await.map_err(explain)?;
-        let log_start = share.log.bounds().log_start.0;
+        let (log_start, gaps) = (share.log.bounds().log_start.0, share.gaps());
         let (unparked, ticket) = {
             let mut inner = share.inner.lock();
             share.follow_log_start(&mut inner, log_start);
             let applied = share.update(&mut inner, |window, _| {
-                apply(window, request).map(|unparked| (unparked, window.version()))
+                apply(window, request, &gaps).map(|unparked| (unparked, window.version()))
             });
             let applied = applied.unwrap_or(Err(ResponseError::NotLeaderOrFollower));
             let (unparked, version) = applied.map_err(explain)?;
@@ -55,10 +56,14 @@ impl Deliveries {
     }
 }
 
-fn apply(window: &mut Window, request: &RequeueRecordsRequest) -> Result<Unparked, ResponseError> {
+fn apply(
+    window: &mut Window,
+    request: &RequeueRecordsRequest,
+    gaps: &Gaps,
+) -> Result<Unparked, ResponseError> {
     let records = &request.records;
     let applied = match (request.mode, request.validate_only) {
-        (REQUEUE_PARKED, true) => return window.plan_unpark(request.limit.cast_unsigned()),
+        (REQUEUE_PARKED, true) => return window.plan_unpark(request.limit.cast_unsigned(), gaps),
         (REQUEUE_PARKED, false) => return window.unpark(request.below),
         (_, true) => return Ok(Unparked::default()),
         (REQUEUE_FORGET, _) => Ok(window.forget_requeued(records)),

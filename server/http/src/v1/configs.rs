@@ -101,12 +101,17 @@ struct ConfigChanges {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     dry_run: bool,
     /// Refuse the change unless these configs have these overrides on this resource now. Null is none, or a sensitive one.
-    // The contacted node checks it, because a broker of the previous release refuses the field.
-    #[serde(default, skip_serializing)]
+    #[serde(default, skip_serializing_if = "is_not_relayed")]
     expected_overrides: BTreeMap<String, Option<String>>,
     /// Only for a topic: refuse the change unless it has this id.
-    #[serde(default, skip_serializing)]
+    #[serde(default, skip_serializing_if = "is_not_relayed")]
     expected_topic_id: Option<String>,
+}
+
+/// The contacted node checks the conditions, because a broker of the previous release refuses these fields. `skip_serializing`
+/// would also remove them from the OpenAPI document.
+fn is_not_relayed<T>(_: &T) -> bool {
+    true
 }
 
 /// Lists a topic's configs.
@@ -337,7 +342,7 @@ impl ConfigChanges {
         let changes = match resource_type {
             RESOURCE_TOPIC => guard::of_topic(context, name, &self.configs, false),
             RESOURCE_BROKER => guard::of_defaults(context, &self.configs, !name.is_empty()),
-            _ => Vec::new(),
+            _ => guard::Changes::default(),
         };
         let losses = guard::check(context, changes, self.accept_loss, self.dry_run).await?;
         if losses.is_none() {

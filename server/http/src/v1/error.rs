@@ -32,10 +32,10 @@ pub struct ErrorBody {
 /// Records of one topic that a change would delete or strand.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RecordLoss {
-    /// Null for topics that the caller may not describe.
+    /// Null for topics that the caller may not describe, and for the cause `offsets`.
     #[schema(required)]
     pub(crate) topic: Option<String>,
-    /// `retention_time`, `retention_size`, `compaction`, `tombstones`, `tiering` or `growth`.
+    /// `retention_time`, `retention_size`, `compaction`, `tombstones`, `tiering`, `growth`, or `offsets` if committed offsets expire sooner.
     pub(crate) cause: String,
     /// How many would be lost.
     pub(crate) records: u64,

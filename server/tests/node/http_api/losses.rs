@@ -33,6 +33,10 @@ async fn a_change_that_loses_records_must_be_accepted() {
         assert_eq!(refused["error"]["code"], "confirmation_required");
         assert_eq!(counts(&refused), json!([["t", "retention_time", 3, 3]]), "{path}");
     }
+    for (minutes, status) in [("60", 409), ("20000", 200)] {
+        let body = json!({"configs": {"offsets.retention.minutes": minutes}});
+        http.json("PATCH", "/api/v1/cluster/configs", &body).await.expect(status);
+    }
     http.json("PATCH", CONFIGS, &json!({"configs": {"retention.ms": "3600000"}})).await.expect(200);
 
     let mut compact = json!({"configs": {"cleanup.policy": "compact"}, "dry_run": true});

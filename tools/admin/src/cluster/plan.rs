@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use anyhow::bail;
+use futures_util::future::LocalBoxFuture;
 use jangbu_base::config::kafka::is_internal;
 use jangbu_cli::Brokers;
 use jangbu_client::{
@@ -418,6 +419,21 @@ pub(super) async fn ensure_none_hidden(
     ensure_visible(&hidden(client, view, &storage, &disks).await, ids)
 }
 
+/// Whether ACLs hide a topic from the caller, apart from the `known` ones. `None` if no broker lists its replicas.
+pub fn hides_topics<'a>(
+    client: &'a Client,
+    flags: &'a Brokers,
+    known: &'a BTreeSet<&'a str>,
+) -> LocalBoxFuture<'a, Option<bool>> {
+    Box::pin(async move {
+        let brokers = client.describe_cluster().await.ok()?.brokers;
+        let (storage, disks) =
+            tokio::join!(storage(client, &brokers, SIZES_TIMEOUT, &[]), Disks::fetch(flags));
+        let loads = hidden_beside(client, known, &brokers, &storage, &disks).await;
+        (!storage.is_empty()).then_some(!loads.is_empty())
+    })
+}
+
 fn ensure_visible(hidden: &BTreeMap<i32, Load>, ids: &[i32]) -> anyhow::Result<()> {
     if let Some((id, load)) = hidden.iter().find(|(id, _)| ids.contains(id)) {
         bail!(
@@ -437,6 +453,16 @@ async fn hidden(
     disks: &Disks,
 ) -> BTreeMap<i32, Load> {
     let visible: BTreeSet<&str> = view.placed.iter().map(|placed| placed.topic.as_str()).collect();
+    hidden_beside(client, &visible, &view.cluster.brokers, storage, disks).await
+}
+
+async fn hidden_beside(
+    client: &Client,
+    visible: &BTreeSet<&str>,
+    brokers: &[jangbu_client::Broker],
+    storage: &BTreeMap<BrokerId, BrokerStorage>,
+    disks: &Disks,
+) -> BTreeMap<i32, Load> {
     let (mut loads, mut topics) = (BTreeMap::<i32, Load>::new(), BTreeSet::new());
     for (broker, storage) in storage {
         for (id, size) in storage.partitions.iter().filter(|it| !visible.contains(&*it.0.topic)) {
@@ -447,7 +473,7 @@ async fn hidden(
             topics.insert(id.topic.clone());
         }
     }
-    for broker in view.cluster.brokers.iter().filter(|broker| !storage.contains_key(&broker.id)) {
+    for broker in brokers.iter().filter(|broker| !storage.contains_key(&broker.id)) {
         let held = disks.health.iter().flat_map(|health| health.replicas_on(broker.id));
         for id in held.filter(|id| !visible.contains(&*id.topic)) {
             loads.entry(broker.id.0).or_default().replicas += 1;

@@ -8,12 +8,14 @@ use anyhow::ensure;
 use jangbu_base::config::kafka::topic_config;
 use jangbu_client::{BrokerId, Client, ConfigChange, ConfigEntry, ConfigResource, ConfigSource};
 use jangbu_terminal::explain::with_causes;
-use jangbu_wire::loss::{CONFIGS, Change, Policy, shortens};
+use jangbu_wire::loss::{CONFIGS, Change, OFFSETS_RETENTION, Policy, RESUMING, shortens};
 
-use super::{Finding, losses};
+use super::{Finding, is_paused, losses};
 
 /// Effective values, by the name of the topic config.
 type Values = BTreeMap<String, String>;
+/// Configs, each with its synonyms.
+type Described = [(ConfigEntry, Vec<ConfigEntry>)];
 
 /// What `edits` of `resource` would delete.
 pub(crate) async fn of_edits(
@@ -48,8 +50,8 @@ pub(crate) async fn of_growth(client: &Client, name: &str) -> Vec<Finding> {
 
 /// Whether any of `edits` can delete records.
 pub(crate) fn is_guarded(edits: &[ConfigChange]) -> bool {
-    let mut names = CONFIGS.into_iter().chain(CONFIGS.into_iter().filter_map(synonym));
-    names.any(|name| edit_of(edits, name).is_some())
+    let names = CONFIGS.into_iter().chain(CONFIGS.into_iter().filter_map(synonym));
+    names.chain(RESUMING).chain([OFFSETS_RETENTION]).any(|name| edit_of(edits, name).is_some())
 }
 
 async fn findings(client: &Client, changes: &[(String, Change)]) -> Vec<Finding> {
@@ -79,7 +81,14 @@ async fn of_topic(
         after.insert(name.clone(), value);
     }
     let is_jangbu = before.keys().any(|name| name.starts_with("jangbu."));
-    let resumes = is_jangbu && before.get("retention.ms") != after.get("retention.ms");
+    let own = values(described.iter().map(|it| &it.0).filter(|it| it.source == ConfigSource::Own));
+    let is_changed = |name: &str| match edit_of(edits, name) {
+        Some(ConfigChange::Set { value, .. }) => own.get(name) != Some(value),
+        Some(ConfigChange::Delete { .. }) => own.contains_key(name),
+        None => false,
+    };
+    let resumes =
+        is_jangbu && RESUMING.into_iter().any(is_changed) && is_paused(client, topic).await;
     let change = Change { before: policy(&before), after: policy(&after), grows: false, resumes };
     Ok(findings(client, &[(topic.to_owned(), change)]).await)
 }
@@ -99,18 +108,28 @@ async fn of_defaults(
 ) -> anyhow::Result<Vec<Finding>> {
     let (mut brokers, mut lowered) = (client.describe_cluster().await?.brokers, Vec::new());
     brokers.retain(|it| only.map_or(it.alive, |id| it.id == id));
+    let (is_own, mut expires_offsets) = (only.is_some(), false);
     for broker in &brokers {
-        lowered.extend(lowered_on(client, broker.id, only.is_some(), edits).await?);
+        let described = client.configs_with_synonyms(&ConfigResource::Broker(broker.id)).await?;
+        lowered.extend(lowered_on(broker.id, &described, is_own, edits));
+        let (old, new) =
+            old_and_new(&described, (OFFSETS_RETENTION, OFFSETS_RETENTION), is_own, edits);
+        expires_offsets |= shortens(OFFSETS_RETENTION, Some(&old), Some(&new));
     }
+    let mut unchecked = Vec::from_iter(expires_offsets.then(|| {
+        Finding::Unchecked(format!(
+            "a lower {OFFSETS_RETENTION} can expire the offsets of idle groups, which then skip records"
+        ))
+    }));
     if lowered.is_empty() {
-        return Ok(Vec::new());
+        return Ok(unchecked);
     }
     let mut topics = client.list_topics_at_controller().await?;
     let listed: BTreeSet<String> = topics.iter().map(|it| it.name.clone()).collect();
     topics.retain(|topic| !topic.internal);
     let resources: Vec<_> =
         topics.iter().map(|it| ConfigResource::Topic(it.name.clone())).collect();
-    let (mut changes, mut unchecked) = (Vec::new(), Vec::new());
+    let mut changes = Vec::new();
     for (topic, configs) in topics.iter().zip(client.configs_of(&resources).await?) {
         let holds =
             |id| only.is_none() || topic.partitions.iter().any(|it| it.replicas.contains(&id));
@@ -152,32 +171,42 @@ async fn check_none_hidden(
 }
 
 /// `is_own` if `edits` are the broker's own, and not those of every broker.
-async fn lowered_on(
-    client: &Client,
+fn lowered_on(
     broker: BrokerId,
+    described: &Described,
     is_own: bool,
     edits: &[ConfigChange],
-) -> anyhow::Result<Option<Lowered>> {
-    let described = client.configs_with_synonyms(&ConfigResource::Broker(broker)).await?;
-    let level = if is_own { ConfigSource::Own } else { ConfigSource::EveryBroker };
+) -> Option<Lowered> {
     let (mut before, mut after, mut is_lower) = (Values::new(), Values::new(), false);
     for (name, default) in CONFIGS.into_iter().filter_map(|it| Some((it, synonym(it)?))) {
-        let entries = described.iter().filter(|(entry, _)| entry.name == default);
-        let synonyms: Vec<&ConfigEntry> = entries.flat_map(|(_, synonyms)| synonyms).collect();
-        let old = effective(name, synonyms.iter().copied());
-        let is_overridden = !is_own && synonyms.iter().any(|it| it.source == ConfigSource::Own);
-        let new = match edit_of(edits, default).filter(|_| !is_overridden) {
-            Some(ConfigChange::Set { value, .. }) => value.clone(),
-            Some(ConfigChange::Delete { .. }) => {
-                effective(name, synonyms.iter().copied().filter(|it| it.source != level))
-            }
-            None => old.clone(),
-        };
+        let (old, new) = old_and_new(described, (name, default), is_own, edits);
         is_lower |= shortens(name, Some(&old), Some(&new));
         before.insert(name.to_owned(), old);
         after.insert(name.to_owned(), new);
     }
-    Ok(is_lower.then_some(Lowered { broker, before, after }))
+    is_lower.then_some(Lowered { broker, before, after })
+}
+
+/// The value that the broker config `default` gives the config `name`, before and after `edits`.
+fn old_and_new(
+    described: &Described,
+    (name, default): (&str, &str),
+    is_own: bool,
+    edits: &[ConfigChange],
+) -> (String, String) {
+    let level = if is_own { ConfigSource::Own } else { ConfigSource::EveryBroker };
+    let entries = described.iter().filter(|(entry, _)| entry.name == default);
+    let synonyms: Vec<&ConfigEntry> = entries.flat_map(|(_, synonyms)| synonyms).collect();
+    let old = effective(name, synonyms.iter().copied());
+    let is_overridden = !is_own && synonyms.iter().any(|it| it.source == ConfigSource::Own);
+    let new = match edit_of(edits, default).filter(|_| !is_overridden) {
+        Some(ConfigChange::Set { value, .. }) => value.clone(),
+        Some(ConfigChange::Delete { .. }) => {
+            effective(name, synonyms.iter().copied().filter(|it| it.source != level))
+        }
+        None => old.clone(),
+    };
+    (old, new)
 }
 
 impl Lowered {

@@ -9,8 +9,9 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use futures_util::future::LocalBoxFuture;
 use jangbu_client::{
-    Client, ConsumerConfig, Isolation, PartitionGaps, Position, Topic, TopicPartition,
+    Client, ConsumerConfig, Isolation, PartitionGaps, Position, Topic, TopicPartition, links,
 };
+use jangbu_external::topic_status::HELD_UNTIL;
 use jangbu_terminal::progress::{Progress, Unit};
 use jangbu_wire::loss::{Budget, Cause, Change, Contents, Keys, Loss, Needs, assess};
 use tokio::time::Instant;
@@ -52,9 +53,28 @@ pub fn losses<'a>(
     Box::pin(count(client, changes))
 }
 
-async fn count(client: &Client, changes: &[(String, Change)]) -> BTreeMap<String, Vec<Loss>> {
+/// Whether a restore or a link's promotion holds back a topic's retention and compaction. True if the broker does not tell.
+pub fn is_paused<'a>(client: &'a Client, topic: &'a str) -> LocalBoxFuture<'a, bool> {
+    Box::pin(async move {
+        let status = known(async {
+            let brokers = client.describe_cluster().await?.brokers;
+            match brokers.iter().find(|it| it.alive) {
+                Some(broker) => links::topic_status(client, broker.id, topic, &[HELD_UNTIL]).await,
+                None => Ok(BTreeMap::new()),
+            }
+        });
+        let until_ms = status.await.get(HELD_UNTIL).and_then(|ms| ms.parse::<i64>().ok());
+        until_ms.is_none_or(|ms| ms > now_ms())
+    })
+}
+
+fn now_ms() -> i64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    let now_ms = i64::try_from(since.as_millis()).unwrap_or(i64::MAX);
+    i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
+}
+
+async fn count(client: &Client, changes: &[(String, Change)]) -> BTreeMap<String, Vec<Loss>> {
+    let now_ms = now_ms();
     let (mut subjects, mut found) = (Vec::new(), BTreeMap::new());
     for (name, change) in changes {
         let (causes, is_tiered) = (change.causes(now_ms), change.before.is_tiered);

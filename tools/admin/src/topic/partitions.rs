@@ -1,10 +1,11 @@
 //! `jangbu topic grow` and `trim`: more partitions, and the oldest records gone.
 
 use std::collections::BTreeMap;
+use std::io::{self, IsTerminal};
 
 use jangbu_cli::{GrowArgs, TrimArgs};
 use jangbu_client::{ErrorCode, Execution, Position, TopicPartition};
-use jangbu_terminal::output;
+use jangbu_terminal::{confirm, output};
 use jangbu_wire::trim::Until;
 use serde_json::json;
 
@@ -44,7 +45,7 @@ pub(super) async fn trim(args: &TrimArgs, json: bool) -> anyhow::Result<()> {
         (None, Some(time)) => Until::Time(time.0),
         (None, None) => Until::End,
     };
-    let mut before = BTreeMap::new();
+    let (mut before, mut counts) = (BTreeMap::new(), Vec::new());
     for place in places {
         let offset = |position| client.offset(topic, place.partition, position);
         // Looked up first, so that the bounds cover what was found.
@@ -52,8 +53,14 @@ pub(super) async fn trim(args: &TrimArgs, json: bool) -> anyhow::Result<()> {
             Some(time_ms) => Some(offset(Position::Timestamp(time_ms)).await?),
             None => None,
         };
-        let log = offset(Position::Earliest).await?..offset(Position::Latest).await?;
-        before.insert(place, Some(until.cut(&log, at_time)));
+        let start = offset(Position::Earliest).await?;
+        let (end, gaps) = client.end_with_gaps(topic, place.partition).await?;
+        let cut = until.cut(&(start..end), at_time);
+        counts.push((place.partition, cut, gaps.records(start..cut)));
+        before.insert(place, Some(cut));
+    }
+    if !permits_trim(args, &counts, json)? {
+        return Ok(());
     }
     let begin = client.delete_records(&before).await.map_err(|error| match error.code() {
         Some(ErrorCode::PolicyViolation) => anyhow::Error::new(error)
@@ -74,4 +81,24 @@ pub(super) async fn trim(args: &TrimArgs, json: bool) -> anyhow::Result<()> {
     };
     output::table(&["PARTITION", "EARLIEST"], &begin.iter().map(row).collect::<Vec<_>>())?;
     Ok(())
+}
+
+/// Whether to trim. `counts` has each partition, its new start and the records before that.
+fn permits_trim(args: &TrimArgs, counts: &[(i32, i64, u64)], json: bool) -> anyhow::Result<bool> {
+    let (topic, total) = (&args.what.topic, counts.iter().map(|it| it.2).sum::<u64>());
+    // Offsets also count transaction markers and compacted records.
+    let loss = format!("delete up to {} of {topic}", output::plural(total, "record"));
+    if args.consent.dry_run && json {
+        for (partition, earliest, records) in counts {
+            output::json_line(&json!({
+                "topic": topic, "partition": partition, "earliest": earliest, "records": records, "dry_run": true,
+            }))?;
+        }
+    } else if args.consent.dry_run {
+        output::line(&format!("would {loss}\ndry run: nothing was changed"))?;
+    } else if total > 0 && !args.consent.yes && !json && io::stdin().is_terminal() {
+        // The command names what it deletes, so a script needs no flag.
+        confirm::irreversible(&loss, "confirm the trim with --yes", json)?;
+    }
+    Ok(!args.consent.dry_run)
 }

@@ -9,12 +9,14 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use anyhow::Context;
 use futures_util::future::LocalBoxFuture;
+use jangbu_admin::cluster::hides_topics;
 use jangbu_base::config::Config;
 use jangbu_base::config::kafka::fate::{self, Fate};
 use jangbu_base::config::kafka::is_throttle;
 use jangbu_base::config::kafka::{
     CORDONED, Change, LEADER_RATE, Scope, broker_config, is_dynamic, topic_config,
 };
+use jangbu_cli::Brokers;
 use jangbu_cli::apply::{ExportArgs, Kind, Syntax};
 use jangbu_client::schema::Registry;
 use jangbu_client::{
@@ -24,14 +26,15 @@ use jangbu_client::{
 use jangbu_connection::connect;
 use jangbu_connection::registry;
 use jangbu_external::schemas::{self, check_name};
+use jangbu_terminal::incomplete;
 use jangbu_terminal::output::{self, counted, say};
 use serde_json::{Map, Value, json};
 
 use super::configs::{Current, is_same};
 use super::document::{render::render, syntax_of};
 use super::file::access::{DEFAULT_ENTITY, RESOURCES};
-use super::file::is_internal;
 use super::file::schemas::check_setting;
+use super::file::{INTERNAL_TOPICS, is_internal};
 use super::target::Target;
 use super::{acls, links, replication, source};
 use crate::schema::snapshot::{self, Snapshot};
@@ -50,6 +53,8 @@ struct Export {
     omitted: BTreeMap<String, Vec<String>>,
     /// Topics that an exported link creates.
     mirrors: BTreeSet<String>,
+    /// Why topics are missing, or may be.
+    fault: Option<&'static str>,
 }
 
 /// Runs `jangbu cluster export`.
@@ -76,8 +81,12 @@ async fn execute(args: &ExportArgs, json: bool) -> anyhow::Result<()> {
             })?;
         }
     }
-    let notes = export.notes();
+    let mut notes = export.notes();
     notes.iter().for_each(|note| output::note(&format!("warning: {note}")));
+    if let Some(fault) = export.fault {
+        incomplete::report(fault, json);
+        notes.push(fault.to_owned());
+    }
     let path = text::file(args.output.as_deref());
     let syntax = args.format.or_else(|| syntax_of(path?)).unwrap_or(Syntax::Toml);
     let is_json = path.map_or(json, |path| path.extension().is_some_and(|it| it == "json"));
@@ -109,7 +118,7 @@ impl Export {
                 return self.groups(client).await;
             }
             Kind::Links => self.links(client).await?,
-            Kind::Topics => Some(self.topics(client).await?),
+            Kind::Topics => Some(self.topics(client, &args.brokers).await?),
             Kind::Users => Some(users(client).await?),
             Kind::Acls => {
                 let rules = rules(client).await?;
@@ -254,8 +263,17 @@ impl Export {
         Ok(())
     }
 
-    async fn topics(&mut self, client: &Client) -> anyhow::Result<Vec<Value>> {
+    async fn topics(&mut self, client: &Client, flags: &Brokers) -> anyhow::Result<Vec<Value>> {
         let mut all = client.list_topics_at_controller().await?;
+        let known: BTreeSet<&str> =
+            all.iter().map(|it| it.name.as_str()).chain(INTERNAL_TOPICS).collect();
+        self.fault = match hides_topics(client, flags, &known).await {
+            Some(false) => None,
+            Some(true) => Some("the export lacks the topics that you may not describe"),
+            None => Some(
+                "the export may lack topics that you may not describe; checking that needs Describe on the cluster",
+            ),
+        };
         all.retain(|topic| !is_internal(topic) && !self.mirrors.contains(&topic.name));
         let resources: Vec<_> =
             all.iter().map(|it| ConfigResource::Topic(it.name.clone())).collect();

@@ -33,7 +33,7 @@ const SECTIONS: [&str; 9] = [
     "links",
 ];
 /// Topics that the brokers manage, whether or not their metadata says so.
-const INTERNAL_TOPICS: [&str; 6] = [
+pub(super) const INTERNAL_TOPICS: [&str; 6] = [
     "__cluster_metadata",
     "__consumer_offsets",
     "__jangbu_schemas",

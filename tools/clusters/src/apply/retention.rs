@@ -5,15 +5,13 @@
 //!
 //! Not here: what counts as a loss (`jangbu_wire::loss`), the counts (`jangbu_admin::guard`).
 
-use jangbu_wire::loss::{CONFIGS, Cause, Change, Policy, shortens};
+use jangbu_wire::loss::{CONFIGS, Cause, Change, OFFSETS_RETENTION, Policy, RESUMING, shortens};
 
 use super::configs::{Current, new_default, synonym};
 use super::file::Topic;
 use super::review::{Field, Review};
 
 const TIERING: &str = "remote.storage.enable";
-/// The broker config that decides how long committed offsets remain.
-pub(super) const OFFSETS: &str = "offsets.retention.minutes";
 
 /// The broker configs, and the planned changes to them.
 #[derive(Debug, Default)]
@@ -32,7 +30,7 @@ impl Defaults {
     }
 
     /// How a topic with `partitions` and the configs that it `has` would change. `prunes` if overrides are removed that
-    /// its entry in the file does not list.
+    /// its entry in the file does not list. It `resumes` if it would end a pause, whether or not there is one.
     pub(super) fn change_of(
         &self,
         (partitions, has): (usize, &Current),
@@ -40,7 +38,7 @@ impl Defaults {
         prunes: bool,
     ) -> Change {
         let before = Policy::from_configs(|name| has.value(name));
-        let after = Policy::from_configs(|name| {
+        let new_value = |name: &str| {
             let inherits = match has.is_own(name) {
                 true => prunes && listed.is_some(),
                 false => new_default(&self.changes, name).is_some(),
@@ -50,10 +48,11 @@ impl Defaults {
                 None if inherits => self.inherited(name),
                 None => has.value(name),
             }
-        });
+        };
+        let after = Policy::from_configs(new_value);
         let wanted = listed.and_then(|topic| usize::try_from(topic.partitions?.value).ok());
         let grows = wanted.is_some_and(|wanted| wanted > partitions);
-        let resumes = before.retention_ms != after.retention_ms
+        let resumes = RESUMING.into_iter().any(|name| has.value(name) != new_value(name))
             && has.0.keys().any(|name| name.starts_with("jangbu."))
             && listed.is_some();
         Change { before, after, grows, resumes }
@@ -87,9 +86,13 @@ pub(super) fn permits(
     change: &Field,
 ) -> bool {
     let (name, from, to) = (change.name.as_str(), change.from.as_deref(), change.to.as_deref());
-    let is_limit = (CONFIGS.contains(&name) && name != TIERING) || name == OFFSETS;
-    let effect = match topic.and_then(|topic| counts(review, topic, |cause| explains(name, cause)))
-    {
+    let is_limit = (CONFIGS.contains(&name) && name != TIERING) || name == OFFSETS_RETENTION;
+    let resumes = RESUMING.contains(&name) && topic.is_some_and(|it| review.resumed.contains(it));
+    let is_due = |cause| {
+        explains(name, cause)
+            || resumes && matches!(cause, Cause::Age { .. } | Cause::Compaction { .. })
+    };
+    let effect = match topic.and_then(|topic| counts(review, topic, is_due)) {
         Some(counts) => counts,
         None if is_limit && shortens(name, from, to) => "can delete data sooner".to_owned(),
         None => return true,

@@ -1,6 +1,6 @@
 //! What comparing a file with a cluster has found: the diff, the mistakes and the warnings.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use jangbu_cli::apply::{ApplyOptions, Kind};
@@ -46,6 +46,8 @@ pub(super) struct Review {
     pub warnings: Vec<Mistake>,
     /// What each topic would lose if the whole file were applied.
     pub losses: BTreeMap<String, Vec<Loss>>,
+    /// The topics whose pause after a restore the file would end.
+    pub resumed: BTreeSet<String>,
     /// How many of the mistakes only lack confirmation.
     pub unconfirmed: usize,
     /// Settings that could not be compared, and are left as they are.

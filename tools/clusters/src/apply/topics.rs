@@ -14,12 +14,12 @@ use jangbu_base::config::kafka::{
 };
 use jangbu_cli::apply::Kind;
 use jangbu_client::{Client, ConfigResource, Error, ErrorCode, Execution, NewTopic};
-use jangbu_wire::loss::CONFIGS;
+use jangbu_wire::loss::{CONFIGS, OFFSETS_RETENTION};
 
 use super::configs::{Current, Edit, edit, new_default, synonym};
 use super::file::{ClusterFile, Configs, Topic, is_internal};
 use super::replication;
-use super::retention::{self, Defaults, OFFSETS};
+use super::retention::{self, Defaults};
 use super::review::{Action, Field, Review};
 use super::target::{Target, for_all, in_steps};
 
@@ -349,7 +349,8 @@ async fn defaults(
             review.refuse(line, format!("unknown broker config {name}"));
             return false;
         }
-        !(has_offsets && name == OFFSETS) || retention::permits(review, line, None, change)
+        !(has_offsets && name == OFFSETS_RETENTION)
+            || retention::permits(review, line, None, change)
     });
     Ok(Defaults { current, changes })
 }
@@ -365,10 +366,10 @@ async fn count_losses(
     let (prunes, mut changes) = (review.options.prune.contains(&Kind::Configs), Vec::new());
     for (name, (topic, has)) in existing {
         let wanted = listed.get(name.as_str()).copied();
-        changes.push((
-            name.clone(),
-            defaults.change_of((topic.partitions.len(), has), wanted, prunes),
-        ));
+        let mut change = defaults.change_of((topic.partitions.len(), has), wanted, prunes);
+        change.resumes = change.resumes && guard::is_paused(client, name).await;
+        review.resumed.extend(change.resumes.then(|| name.clone()));
+        changes.push((name.clone(), change));
     }
     review.losses = guard::losses(client, &changes).await;
 }

@@ -191,6 +191,16 @@ fn report_differences(source: &Snapshot, plan: &Plan<'_>, json: bool) {
         );
         incomplete::report(&text, json);
     }
+    for (subject, names) in &plan.surplus {
+        let owner = subject.map_or_else(|| "the registry".to_owned(), |it| format!("{it:?}"));
+        let argument = subject.map(|it| format!(" {it:?}")).unwrap_or_default();
+        let text = format!(
+            "{owner} keeps settings that the source lacks: {}; run `jangbu schema config{argument} --reset` and import \
+             again, or add --schemas-only",
+            output::visible(&names.join(", "))
+        );
+        incomplete::report(&text, json);
+    }
     match (plan.old_modes.get(&None), source.global.mode) {
         (Some(Mode::Import), _) => output::warning(
             "the registry was already in IMPORT mode; leave it with `jangbu schema config --mode readwrite`",

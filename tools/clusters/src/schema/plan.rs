@@ -7,7 +7,8 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 
 use jangbu_client::schema::{Definition, Mode, Registry, Settings, SubjectVersion, Tag};
 use jangbu_external::schemas::{
-    Entry, Scope, Subject, check_name, covers, describe, key, kind, ordered, references,
+    ALWAYS_REPORTED, Entry, Scope, Subject, check_name, covers, describe, key, kind, ordered,
+    references,
 };
 use jangbu_schemas::contract::is_same_contract;
 use jangbu_schemas::{Import, Schema};
@@ -43,6 +44,8 @@ pub(crate) struct Plan<'a> {
     pub present: usize,
     /// Those of them that are soft-deleted only in the target.
     pub deleted_in_target: usize,
+    /// The subjects, or the registry, with the names of the settings that only the target has.
+    pub surplus: Vec<(Option<&'a str>, Vec<String>)>,
     /// Everything that prevents the import.
     pub conflicts: Vec<String>,
     /// Whether one of them is a schema that does not parse.
@@ -72,6 +75,10 @@ impl<'a> Plan<'a> {
             plan.old_modes.extend(has.mode.map(|mode| (subject, mode)));
             if with_settings && !covers(&has.config, &wanted.config) {
                 plan.steps.push(Step::Configure(subject, &wanted.config));
+            }
+            let names = surplus(subject, &has.config, &wanted.config, &source.global.config);
+            if with_settings && !names.is_empty() {
+                plan.surplus.push((subject, names));
             }
             if with_settings && wanted.mode != has.mode {
                 plan.new_modes.extend(subject.zip(wanted.mode));
@@ -117,6 +124,28 @@ impl<'a> Plan<'a> {
         }
         self.steps.extend(deferred.into_iter().rev());
     }
+}
+
+/// The names of the settings that the target `has` and the source lacks. `global` are those of the source's registry.
+fn surplus(
+    subject: Option<&str>,
+    has: &Settings,
+    wanted: &Settings,
+    global: &Settings,
+) -> Vec<String> {
+    // A registry always has a level.
+    let has_level =
+        subject.is_some() && has.compatibility.is_some() && wanted.compatibility.is_none();
+    let others = has.other.iter().filter(|(name, value)| {
+        let is_inherited = match global.other.get(*name) {
+            Some(inherited) => inherited == *value,
+            None => value.as_bool() == Some(false) || value.as_str() == Some("STRICT"),
+        };
+        let is_implied = is_inherited && ALWAYS_REPORTED.contains(&name.as_str());
+        !is_implied && !wanted.other.contains_key(*name)
+    });
+    let level = has_level.then(|| "compatibility".to_owned());
+    level.into_iter().chain(others.map(|(name, _)| name.clone())).collect()
 }
 
 /// The ids that stand for another schema in the target, or for two in the source.

@@ -1,20 +1,25 @@
 //! `jangbu consume --group`: prints as a member of a group.
 //!
-//! Invariant: what is committed has been written to standard output before.
+//! Invariants:
+//! - What is committed has been written to standard output before.
+//! - Without `--count`, the reader of a pipe has also taken it. `head` reads ahead and drops the rest, so the last record
+//!   is written alone into the empty pipe: a reader that takes it has wanted all the others.
 
+use std::io;
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
 use jangbu_cli::{ConsumeArgs, MemberProtocol};
 use jangbu_client::{
-    Client, Consumer, ConsumerConfig, Error, GroupConfig, GroupProtocol, OffsetReset,
+    Client, Consumer, ConsumerConfig, Error, GroupConfig, GroupProtocol, OffsetReset, Received,
     TopicPartition,
 };
+use jangbu_formats::write::decoded::Decoded;
 use jangbu_terminal::{output, stop};
 
 use super::decode::Decoder;
 use super::print::Printer;
-use super::{Spans, report_deleted, spans};
+use super::{Spans, pipe, report_deleted, spans};
 
 /// How long nothing may come before what was printed is committed, and the end is looked for.
 const QUIET: Duration = Duration::from_millis(200);
@@ -24,6 +29,8 @@ const WITHOUT: u32 = 25;
 const SEEN: Duration = Duration::from_millis(20);
 /// Time between commits while records pour in.
 const COMMIT: Duration = Duration::from_secs(5);
+/// How long stopping waits for the reader of a pipe. If it is slower, the records since the last commit are read again.
+const STOP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Prints until the end of what the group has not read, the count, or until it is asked to stop.
 pub(super) async fn run(
@@ -59,17 +66,21 @@ pub(super) async fn run(
         ..ConsumerConfig::default()
     });
     consumer.subscribe([&args.topic])?;
+    let printer =
+        Paced { printer, awaits_reader: args.count.is_none() && pipe::is_output(), last: None };
     let mut out = Out { printer, decoder, pending: None, json };
-    let read = tokio::select! {
-        read = read(&mut consumer, args, &ahead, &mut out) => read,
-        () = stop::asked() => Ok(()),
+    let (read, patience) = tokio::select! {
+        read = read(&mut consumer, args, &ahead, &mut out) => (read, Duration::MAX),
+        () = stop::asked() => (Ok(()), STOP_TIMEOUT),
     };
     report_skipped(&mut consumer, json);
-    out.printer.flush()?;
     if let Some((partition, offset)) = out.pending {
         consumer.seek(&args.topic, partition, offset);
     }
-    let committed = consumer.commit().await;
+    let committed = match &read {
+        Err(error) if error.is::<io::Error>() => Ok(()),
+        _ => commit_delivered(&mut consumer, &mut out.printer, patience).await,
+    };
     consumer.close().await?;
     let error = read.as_ref().err().and_then(|error| error.downcast_ref::<Error>());
     if matches!(error, Some(Error::OffsetOutOfRange { .. })) {
@@ -80,6 +91,19 @@ pub(super) async fn run(
     read?;
     committed?;
     out.decoder.finish()
+}
+
+/// Commits once the output is delivered, and nothing if that takes longer than `patience`.
+async fn commit_delivered(
+    consumer: &mut Consumer,
+    printer: &mut Paced,
+    patience: Duration,
+) -> anyhow::Result<()> {
+    if let Ok(delivered) = tokio::time::timeout(patience, printer.deliver()).await {
+        delivered?;
+        consumer.commit().await?;
+    }
+    Ok(())
 }
 
 /// Reports the records that were deleted before the group read them. It precedes every commit, after which they are unknown.
@@ -101,9 +125,43 @@ async fn note_committed(client: &Client, group: &str, topic: &str, json: bool) {
     }
 }
 
+/// A printer that can tell when its reader has the records.
+struct Paced {
+    printer: Printer,
+    awaits_reader: bool,
+    /// With `awaits_reader`, the latest record, which is held back until the next one or a flush.
+    last: Option<(Received, Decoded)>,
+}
+
+impl Paced {
+    fn print(&mut self, received: Received, decoded: Decoded) -> io::Result<()> {
+        let record = (received, decoded);
+        let due = if self.awaits_reader { self.last.replace(record) } else { Some(record) };
+        due.map_or(Ok(()), |(received, decoded)| self.printer.print(&received, &decoded))
+    }
+
+    /// Cancellation-safe.
+    async fn flush(&mut self) -> io::Result<()> {
+        if self.last.is_some() {
+            self.printer.flush()?;
+            pipe::emptied(&io::stdout()).await?;
+        }
+        if let Some((received, decoded)) = self.last.take() {
+            self.printer.print(&received, &decoded)?;
+        }
+        self.printer.flush()
+    }
+
+    /// Returns when all records may be committed.
+    async fn deliver(&mut self) -> io::Result<()> {
+        self.flush().await?;
+        if self.awaits_reader { pipe::emptied(&io::stdout()).await } else { Ok(()) }
+    }
+}
+
 /// Where records go.
 struct Out {
-    printer: Printer,
+    printer: Paced,
     decoder: Decoder,
     /// The partition and offset of a record that is received but not printed, while its schema is loaded.
     pending: Option<(i32, i64)>,
@@ -129,20 +187,21 @@ async fn read(
             }
             Ok(received) => {
                 let received = received?;
-                *pending = Some((received.partition, received.offset));
+                let (partition, offset) = (received.partition, received.offset);
+                *pending = Some((partition, offset));
                 let decoded = decoder.decode(&received).await?;
                 *pending = None;
-                printer.print(&received, &decoded)?;
+                printer.print(received, decoded)?;
                 printed += 1;
-                if !args.follow && received.offset + 1 >= end(ahead, received.partition) {
+                if !args.follow && offset + 1 >= end(ahead, partition) {
                     // What came later is left to the next run.
-                    consumer.pause(&args.topic, received.partition);
+                    consumer.pause(&args.topic, partition);
                     if is_done(consumer, ahead) {
                         return Ok(());
                     }
                 }
                 if last_flush.elapsed() >= SEEN {
-                    printer.flush()?;
+                    printer.flush().await?;
                     last_flush = Instant::now();
                 }
                 if last_commit.elapsed() < COMMIT {
@@ -161,8 +220,7 @@ async fn read(
             Err(_) => without = 0,
         }
         report_skipped(consumer, *json);
-        printer.flush()?;
-        consumer.commit().await?;
+        commit_delivered(consumer, printer, Duration::MAX).await?;
         last_commit = Instant::now();
     }
     Ok(())

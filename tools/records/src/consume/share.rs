@@ -6,7 +6,6 @@
 //! - No more records are acquired than `--count` allows.
 
 mod offsets;
-mod pipe;
 mod writer;
 
 use std::collections::VecDeque;
@@ -20,6 +19,7 @@ use jangbu_terminal::{output, stop};
 use self::offsets::Ends;
 use self::writer::Writer;
 use super::decode::Decoder;
+use super::pipe;
 use super::print::Printer;
 
 /// Most records that are acquired and not yet written.

@@ -47,8 +47,10 @@ impl<'a> Configs<'a> {
 struct Status {
     held_until_ms: Option<i64>,
     linked_from: BTreeMap<String, i64>,
-    /// The brokers that did not tell.
+    /// The brokers that did not respond, or refused.
     silent: Vec<String>,
+    /// The brokers that keep no such state.
+    unaware: Vec<String>,
 }
 
 struct Survey<'a> {
@@ -67,15 +69,19 @@ pub(super) async fn gather(
 ) -> Facts {
     let (survey, name, mut unchecked) = (Survey::new(client).await, &request.topic, Vec::new());
     let status = survey.status(name).await;
-    if !status.silent.is_empty() {
-        let brokers = status.silent.join(", ");
-        unchecked.push(format!(
-            "the mirrors that only broker {brokers} knows, because it does not report them"
-        ));
-    }
+    let mirrors_of = |brokers: &[String]| {
+        let ids = brokers.join(", ");
+        (!brokers.is_empty()).then(|| {
+            format!("the mirrors that only broker {ids} knows, because it does not report them")
+        })
+    };
+    unchecked.extend(mirrors_of(&status.silent));
+    let mut unsupported = Vec::from_iter(mirrors_of(&status.unaware));
     let mut log = survey.log(topic, &status).await;
     let sources = sources(client, name).await.unwrap_or_else(|error| {
-        unchecked.push(format!("whether a link has copied {name} into this cluster: {error}"));
+        let is_unsupported = matches!(error, Error::Unsupported { .. });
+        let list = if is_unsupported { &mut unsupported } else { &mut unchecked };
+        list.push(format!("whether a link has copied {name} into this cluster: {error}"));
         Vec::new()
     });
     if let Ok(log) = &mut log {
@@ -108,6 +114,7 @@ pub(super) async fn gather(
         sources: sources.into_iter().map(|(link, brokers, _)| (link, brokers)).collect(),
         conflicts: conflicts.map(|conflict| conflict.id).collect(),
         unchecked,
+        unsupported,
     }
 }
 
@@ -139,9 +146,12 @@ impl<'a> Survey<'a> {
         }
         let mut status = Status::default();
         for (broker, entries) in self.brokers.iter().zip(join_all(asked).await) {
-            let entries = entries.ok().and_then(Result::ok).unwrap_or_default();
-            let Some(hosts) = entries.get(LINKED_FROM) else {
+            let Ok(Ok(entries)) = entries else {
                 status.silent.push(broker.0.to_string());
+                continue;
+            };
+            let Some(hosts) = entries.get(LINKED_FROM) else {
+                status.unaware.push(broker.0.to_string());
                 continue;
             };
             let held_until_ms = entries.get(HELD_UNTIL).and_then(|ms| ms.parse().ok());

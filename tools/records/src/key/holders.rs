@@ -85,6 +85,11 @@ impl<'a> Holders<'a> {
         Ok(this)
     }
 
+    /// Whether it relies on a key index, and so has not seen every key.
+    pub(super) fn is_indexed(&self) -> bool {
+        self.is_indexed
+    }
+
     /// The partitions whose latest record of `key` is a value.
     pub(crate) async fn of(&self, key: &Bytes) -> anyhow::Result<BTreeSet<i32>> {
         let hash = self.hasher.hash_one(&key[..]);

@@ -82,9 +82,14 @@ async fn candidates(
         }
     }
     // They also name the topics that ACLs hide from the list.
-    let Ok(groups) = client.configured_groups().await else {
-        unchecked.push("dead-letter topics that you may not describe".to_owned());
-        return Ok(names);
+    let groups = match client.configured_groups().await {
+        Ok(groups) => groups,
+        // Such a broker writes no dead letters.
+        Err(jangbu_client::Error::Unsupported { .. }) => return Ok(names),
+        Err(_) => {
+            unchecked.push("dead-letter topics that you may not describe".to_owned());
+            return Ok(names);
+        }
     };
     let groups: Vec<_> = groups.into_iter().map(ConfigResource::Group).collect();
     let mut is_hidden = false;

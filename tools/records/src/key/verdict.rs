@@ -40,7 +40,10 @@ pub(super) struct Facts {
     pub(super) sources: Vec<(String, String)>,
     /// The ids of its conflicts.
     pub(super) conflicts: Vec<String>,
+    /// What this run has failed to check.
     pub(super) unchecked: Vec<String>,
+    /// What no run can check, because the brokers are Kafka or an older jangbu.
+    pub(super) unsupported: Vec<String>,
 }
 
 /// What removes records from a topic.
@@ -182,7 +185,12 @@ pub(super) fn verdict(facts: &Facts) -> Verdict {
             duration(it.delete_retention_ms)
         )
     });
-    let unchecked = facts.unchecked.iter().cloned().chain(ALWAYS_UNCHECKED.map(str::to_owned));
+    let unchecked = facts
+        .unchecked
+        .iter()
+        .chain(&facts.unsupported)
+        .cloned()
+        .chain(ALWAYS_UNCHECKED.map(str::to_owned));
     Verdict {
         log,
         disks,

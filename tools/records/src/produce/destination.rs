@@ -87,6 +87,11 @@ impl<'a> Destination<'a> {
         (!self.args.yes && !self.keeps_all && !is_absent).then_some(expiry)
     }
 
+    /// The bytes that each partition keeps; `None` if the user has waived the check, or no limit is known.
+    pub(super) fn size_limit(&self) -> Option<u64> {
+        self.configs.retention_bytes().filter(|_| !self.args.yes)
+    }
+
     /// Makes sure that the topic has the partitions that `source` needs, and keeps its records unless the user agrees.
     pub(super) async fn prepare(&mut self, source: Source) -> anyhow::Result<()> {
         (self.source, self.oldest_ms) = (source, source.oldest_ms);

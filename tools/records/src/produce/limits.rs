@@ -44,6 +44,7 @@ impl TopicConfigs {
         let units = [("ms", 1), ("minutes", 60_000), ("hours", 3_600_000)];
         let configs = [
             (RETENTION, units.into_iter().find_map(in_ms)),
+            ("retention.bytes", value("log.retention.bytes")),
             ("cleanup.policy", value("log.cleanup.policy")),
             ("message.timestamp.type", value("log.message.timestamp.type")),
         ];
@@ -53,6 +54,11 @@ impl TopicConfigs {
     /// `None` if it is unknown.
     pub(super) fn retention_ms(&self) -> Option<i64> {
         self.0.get(RETENTION)?.parse().ok()
+    }
+
+    /// The size of a partition beyond which records are deleted, if they are.
+    pub(super) fn retention_bytes(&self) -> Option<u64> {
+        Policy::from_configs(|name| self.0.get(name).map(String::as_str)).retention_bytes
     }
 
     /// Whether a record with this timestamp is past the retention, or past the default one if that is unknown.

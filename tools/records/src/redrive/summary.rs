@@ -1,6 +1,7 @@
 //! Counts and prints what a redrive did.
 //!
 //! Invariant: a letter that was skipped or sent unchecked makes the command fail, unless it is a duplicate or not the group's.
+//! So does a parked record that is lost.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -26,6 +27,8 @@ pub(super) struct Summary {
     /// Those of `redriven` that were parked, and those that were only returned with them.
     pub(super) parked: u64,
     finished: u64,
+    /// Parked records that are no longer in the log.
+    pub(super) lost: u64,
     pub(super) duplicates: u64,
     /// Records that are not letters of this group.
     pub(super) others: u64,
@@ -129,6 +132,11 @@ impl Summary {
             (self.gone, "letter", "skipped because the source is gone"),
             (if args.trust_letters { 0 } else { self.unverified }, "letter", unverified),
             (self.finished, "record", finished),
+            (
+                self.lost,
+                "parked record",
+                "skipped, because the log has lost or just deleted them; see `jangbu cluster health`",
+            ),
         ];
         let would = if args.dry_run { "would be " } else { "" };
         let found = faults.into_iter().filter(|(count, ..)| *count > 0);

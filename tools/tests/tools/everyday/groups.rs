@@ -2,7 +2,7 @@
 //!
 //! A group has the name of its topic.
 
-use std::io::{BufRead, BufReader, Write};
+use std::io::{BufRead, BufReader, Read, Write};
 
 use serde_json::{Value, json};
 
@@ -254,5 +254,26 @@ fn a_member_without_partitions_says_so_and_reads_them_when_they_come() {
     let output = waiting.wait_with_output().unwrap();
     assert_eq!(output.status.code(), Some(0));
     assert_eq!(String::from_utf8(output.stdout).unwrap().lines().count(), 12);
+    assert_eq!(described(&broker), [(10, 0), (4, 0)]);
+}
+
+#[test]
+fn records_that_the_reader_of_a_pipe_drops_are_not_committed() {
+    let broker = broker();
+    let name = &*broker.name;
+    reset(&broker, &["--to-offset", "0"]);
+    let consume = ["consume", name, "--group", name];
+    // As `head -2` does, it reads all that there is, until it has two lines.
+    let mut member = broker.spawn(&consume);
+    let (mut pipe, mut taken) = (member.stdout.take().unwrap(), String::new());
+    while taken.matches('\n').count() < 2 {
+        let mut buffer = [0; 8192];
+        let length = pipe.read(&mut buffer).unwrap();
+        assert!(length > 0, "{:?}", member.wait_with_output());
+        taken += str::from_utf8(&buffer[..length]).unwrap();
+    }
+    drop(pipe);
+    assert_ended(&member.wait_with_output().unwrap(), 0, "");
+    assert!(broker.ok(&consume).lines().count() >= 12);
     assert_eq!(described(&broker), [(10, 0), (4, 0)]);
 }

@@ -52,3 +52,18 @@ fn the_output_of_rpk_is_restored_with_and_without_headers() {
     let read = broker.ok(&["consume", topic, "--from-beginning", "-f", "%T %k %s %h\\n"]);
     assert_eq!(read, "5 k v \n5 k v a=1\n");
 }
+
+#[test]
+fn a_page_of_records_is_not_loaded_as_one_value_unasked() {
+    let broker = Broker::get();
+    let load = ["produce", broker.topic(1), "--format", "json"];
+    let record = json!({"partition": 0, "offset": 3, "key": "k", "value": "v", "headers": []});
+    let page = json!({"size": 1, "results": [record]}).to_string();
+    let output = broker.feed(&load, &page);
+    assert!(
+        output.status.code() == Some(4) && error(&output).contains("jq '.results[]'"),
+        "{output:?}"
+    );
+    broker.ok_with(&[&load[..], &["--rows", "values"]].concat(), &page);
+    broker.ok_with(&load, r#"{"results": [{"offset": 3}]}"#);
+}

@@ -67,3 +67,30 @@ fn a_removed_override_and_a_lower_default_are_guarded_too() {
     assert_ended(&run("config set broker 1 log.retention.ms=30"), 2, "topic own");
     assert_ended(&run("config delete broker 1 log.retention.ms"), 2, "topic own");
 }
+
+#[test]
+fn a_shorter_retention_of_offsets_needs_confirmation() {
+    let node = Serve::new().small().start();
+    let config = |verb: &str, value: &str| {
+        node.run(&words(&format!("config {verb} broker every offsets.retention.minutes{value}")))
+    };
+    assert_ended(&config("set", "=60"), 2, "idle groups");
+    assert!(config("set", "=20000").status.success());
+    assert_ended(&config("delete", ""), 2, "idle groups");
+    assert!(config("set", "=60 --yes").status.success());
+    assert!(config("delete", "").status.success());
+}
+
+#[test]
+fn a_load_beyond_the_retention_size_fails_unless_it_is_accepted() {
+    let broker = Broker::get();
+    let topic = broker.topic(2);
+    broker.ok(&words(&format!("config set topic {topic} retention.bytes=100000 --yes")));
+    let rows = |count| ("x".repeat(999) + "\n").repeat(count);
+    let load = |flags: &str, count| {
+        broker.feed(&words(&format!("produce {topic} --compression none {flags}")), &rows(count))
+    };
+    assert_ended(&load("-p 0", 50), 0, "50 records written");
+    assert_ended(&load("-p 1", 150), 1, "partition 1 got about");
+    assert_ended(&load("-p 1 --yes", 150), 0, "150 records written");
+}

@@ -32,6 +32,12 @@ fn a_topic_grows_and_loses_its_oldest_records() {
     assert_eq!(grown, format!("{topic} has 2 partitions\n"));
     broker.ok_with(&["produce", topic, "--partition", "0"], "a\nb\nc\n");
     let first = format!("{topic}:0");
+    let planned = lines(&broker.ok(&["topic", "trim", &first, "--all", "--dry-run", "--json"]));
+    assert_eq!(planned[0]["records"], 3);
+    let trim = format!("'{JANGBU}' topic trim {topic} --all -b {}", broker.brokers());
+    let declined = feed(program("script").args(["-qec", &trim, "/dev/null"]), b"no\n");
+    assert_eq!(declined.status.code(), Some(1), "{declined:?}");
+    assert!(String::from_utf8_lossy(&declined.stdout).contains("up to 3 records"), "{declined:?}");
     let trimmed = broker.ok(&["topic", "trim", &first, "--before-offset", "2", "--json"]);
     assert_eq!(lines(&trimmed), [json!({ "topic": topic, "partition": 0, "earliest": 2 })]);
     let read = || broker.ok(&["consume", topic, "--from-beginning"]);
@@ -40,7 +46,7 @@ fn a_topic_grows_and_loses_its_oldest_records() {
     let all = broker.ok(&["topic", "trim", topic, "--before-offset", "2", "--json"]);
     let earliest: Vec<_> = lines(&all).iter().map(|line| line["earliest"].clone()).collect();
     assert_eq!(earliest, [2, 0]);
-    broker.ok(&["topic", "trim", topic, "--all"]);
+    broker.ok(&["topic", "trim", topic, "--all", "--yes"]);
     assert_eq!(read(), "");
     let missing = format!("{topic}:7");
     assert_eq!(broker.run(&["topic", "trim", &missing, "--all"]).status.code(), Some(5));

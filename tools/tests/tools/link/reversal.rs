@@ -2,13 +2,27 @@
 //!
 //! Not here: its ACLs (`ownership.rs`), and records that only one side has retained (`retention.rs`).
 
+use std::net::TcpListener;
+use std::process::Stdio;
 use std::time::Duration;
 
 use tempfile::TempDir;
 
-use super::side::{READ_ONLY, Side, block_on, words};
-use crate::harness::{Cli, Cluster, jangbu, program, stdout, until, until_within};
+use super::side::{READ_ONLY, Side, all_text, block_on, words};
+use crate::harness::{Cli, Cluster, Signal, jangbu, program, signal, stdout, until, until_within};
 use crate::member::Member;
+
+#[test]
+fn an_interrupted_reversal_says_that_it_must_be_repeated() {
+    let silent = TcpListener::bind("127.0.0.1:0").unwrap();
+    let line = format!("link reverse old --brokers {}", silent.local_addr().unwrap());
+    let child = jangbu().args(words(&line)).stderr(Stdio::piped()).spawn().unwrap();
+    let _connection = silent.accept().unwrap();
+    signal(&child, Signal::INT);
+    let output = child.wait_with_output().unwrap();
+    assert_eq!(output.status.code(), Some(1), "{output:?}");
+    assert!(all_text(&output).contains("run the command again"), "{output:?}");
+}
 
 #[test]
 fn a_repeated_reversal_succeeds_and_changes_nothing() {
@@ -87,7 +101,8 @@ fn a_reversal_that_removes_records_moves_the_groups_of_the_former_source_to_the_
     new.ok("link promote old");
     old.put("produce output", "stranded\n");
     ["input", "output"].into_iter().for_each(|topic| old.commit("job", topic, 2));
-    let mut member = old.0.spawn(&words("consume input --group dead --from-beginning --follow"));
+    let mut member = old.0.command(&words("consume input --group dead --from-beginning --follow"));
+    let mut member = member.stdout(std::process::Stdio::null()).spawn().unwrap();
     old.reaches("dead", "input", 2);
     member.kill().unwrap();
     member.wait().unwrap();

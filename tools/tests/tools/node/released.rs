@@ -252,6 +252,9 @@ fn an_upgrade_from_0_5_0_is_held_until_it_is_finalized() {
     assert_eq!(node.metric("jangbu_metadata_version"), RELEASED_VERSION);
 
     let audited = node.metric("jangbu_audit_changes_total");
+    let change = ["user", "password", "alice", "--new-password-file", "-", "--disconnect"];
+    let refused = node.feed(&change, "another\n");
+    assert!(String::from_utf8_lossy(&refused.stderr).contains("was not changed"), "{refused:?}");
     let raised = node.ok(&["cluster", "finalize"]);
     assert_eq!(node.metric("jangbu_audit_changes_total"), audited + 1);
     assert!(raised.contains(&format!("from {RELEASED_VERSION} to {CURRENT_VERSION}")), "{raised}");

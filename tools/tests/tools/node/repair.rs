@@ -2,12 +2,14 @@
 
 use std::fs;
 use std::path::Path;
+use std::time::Duration;
 
+use jangbu_client::{Acknowledgement, Client, Config, ShareConfig};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::start;
-use crate::harness::{Cli, jangbu};
+use crate::harness::{Cli, PATIENCE, jangbu, until_async};
 use crate::rows::GAP_END_MIN;
 
 #[test]
@@ -90,4 +92,39 @@ fn a_lost_metadata_entry_does_not_undo_the_changes_after_it() {
     for topic in ["spoiled", "later"] {
         assert_eq!(node.ok(&["consume", topic, "--offset", "0"]), "kept\n");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_redrive_fails_if_a_parked_record_was_lost() {
+    let dir = TempDir::new().unwrap();
+    let node = start(dir.path(), &[]);
+    node.ok(&["topic", "create", "t", "--partitions", "1"]);
+    node.ok(&["config", "set", "group", "q", "share.auto.offset.reset=earliest"]);
+    for record in ["first\n", "spoiled\n", "last\n"] {
+        node.ok_with(&["produce", "t"], record);
+    }
+    let client = Client::connect(Config::for_brokers(node.kafka())).await.unwrap();
+    let mut worker = client.share_consumer(ShareConfig::new("q"), ["t"]).unwrap();
+    let mut rejected = 0;
+    until_async(PATIENCE, "the deliveries", async || {
+        for record in worker.poll(Duration::from_millis(500)).await.unwrap() {
+            worker.acknowledge(&record, Acknowledgement::Reject);
+            rejected += 1;
+        }
+        rejected == 3
+    })
+    .await;
+    worker.close().await.into_result().unwrap();
+    drop(node);
+    spoil(dir.path(), "spoiled", false);
+    repair(dir.path());
+
+    let node = start(dir.path(), &["--accept-loss"]);
+    let output = node.run(&["group", "redrive", "q"]);
+    let printed = String::from_utf8([&output.stdout[..], &output.stderr].concat()).unwrap();
+    assert_eq!(output.status.code(), Some(1), "{printed}");
+    assert!(
+        printed.contains("back 2 parked") && printed.contains("1 parked record skipped"),
+        "{printed}"
+    );
 }

@@ -163,3 +163,17 @@ fn the_run_after_a_killed_import_leaves_import_mode_unless_an_operator_has_set_i
         }));
     }
 }
+
+#[test]
+fn a_repeated_import_fails_for_settings_that_the_source_has_removed() {
+    let (source, target) = (SchemaCli::start(), SchemaCli::start());
+    source.ok("register a", r#""int""#);
+    source.ok("config a --compatibility none --policy lenient", "");
+    let import = format!("import --from {}", source.url());
+    target.ok(&import, "");
+    source.ok("config a --reset", "");
+    target.fails(&import, "", 1, "the source lacks: compatibility, compatibilityPolicy");
+    target.ok(&format!("{import} --schemas-only"), "");
+    target.ok("config a --reset", "");
+    target.ok(&import, "");
+}

@@ -101,6 +101,9 @@ function DeleteDialog({ topic, lookup, onDeleted, onClose }: DialogProps) {
                 : 'has no value to delete in'}{' '}
               <Name text={topic} />.
             </p>
+            {shown.partitions.length > 0 && (
+              <p>Values that the key gets until you confirm are deleted too, in any partition.</p>
+            )}
             <Report {...shown.erasure} />
           </>
         )}

@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 
+use jangbu_wire::gaps::Gaps;
 use kafka_protocol::ResponseError;
 
 use super::{Span, Window, length};
@@ -21,9 +22,15 @@ pub struct Unparked {
 }
 
 impl Window {
-    /// What [`Self::unpark`] would return of the first `limit` parked records.
-    pub(in crate::share) fn plan_unpark(&self, limit: u64) -> Result<Unparked, ResponseError> {
-        Ok(self.parked_below(self.parked.end_of(limit))?.1)
+    /// What [`Self::unpark`] would return of the first `limit` parked records, without those that were lost in `gaps`.
+    pub(in crate::share) fn plan_unpark(
+        &self,
+        limit: u64,
+        gaps: &Gaps,
+    ) -> Result<Unparked, ResponseError> {
+        let (ranges, plan) = self.parked_below(self.parked.end_of(limit))?;
+        let records: u64 = ranges.into_iter().map(|offsets| gaps.records(offsets)).sum();
+        Ok(Unparked { records, finished: plan.finished.min(records), ..plan })
     }
 
     /// Makes the parked records below an offset undelivered, all or none. The window's version must be stored then.
@@ -117,7 +124,7 @@ mod tests {
         assert_eq!((window.overtake(1, &jangbu_wire::gaps::Gaps::NONE), parked(&window)), (0, 4));
         assert!(window.version() > version);
 
-        let plan = window.plan_unpark(3).unwrap();
+        let plan = window.plan_unpark(3, &jangbu_wire::gaps::Gaps::NONE).unwrap();
         assert_eq!(plan, Unparked { records: 3, finished: 0, below: 5 });
         assert_eq!(window.unpark(plan.below), Ok(plan));
         assert_eq!(window.unpark(plan.below).unwrap().records, 0, "a retry returns no more");

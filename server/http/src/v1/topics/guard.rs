@@ -7,7 +7,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use jangbu_wire::loss::{self, CONFIGS, Cause, Change, Load, Loss, Needs, Policy};
+use jangbu_wire::loss::{
+    self, CONFIGS, Cause, Change, Load, Loss, Needs, OFFSETS_RETENTION, Policy, Precision, RESUMING,
+};
 
 use super::contents;
 use crate::v1::context::Context;
@@ -20,16 +22,20 @@ use jangbu_controller::Topic;
 
 /// The losses that one response lists.
 const LISTED_MAX: usize = 1000;
-/// A change of one of these ends the pause of retention after a restore.
-const RESUMING: [&str; 3] = ["retention.ms", "min.compaction.lag.ms", "max.compaction.lag.ms"];
 
 type Configs = BTreeMap<String, String>;
 /// New values by name; `None` removes the override.
 type Edits = BTreeMap<String, Option<String>>;
 /// A topic, and how it can lose records.
 type AtRisk = (Arc<Topic>, Vec<Cause>);
-/// Topics, and how each would change.
-pub(in crate::v1) type Changes = Vec<(Arc<Topic>, Change)>;
+
+/// What a request would change.
+#[derive(Default)]
+pub(in crate::v1) struct Changes {
+    topics: Vec<(Arc<Topic>, Change)>,
+    /// Whether committed offsets would expire sooner.
+    expires_offsets: bool,
+}
 
 /// The change of a topic whose own configs get `edits`, or that `grows`.
 pub(in crate::v1) fn of_topic(
@@ -38,20 +44,23 @@ pub(in crate::v1) fn of_topic(
     edits: &Edits,
     grows: bool,
 ) -> Changes {
-    let Some(topic) = context.broker.topic(name) else { return Vec::new() };
+    let Some(topic) = context.broker.topic(name) else { return Changes::default() };
     let broker = context.broker.controller.image().own_configs().clone();
     let configs = edited(&topic.configs, edits);
     let resumes = topic.is_paused_at(now_ms())
         && RESUMING.iter().any(|name| topic.configs.get(*name) != configs.get(*name));
     let (before, after) = (policy(&topic.configs, &broker), policy(&configs, &broker));
-    vec![(topic, Change { before, after, grows, resumes })]
+    Changes {
+        topics: vec![(topic, Change { before, after, grows, resumes })],
+        expires_offsets: false,
+    }
 }
 
 /// The changes of the topics that inherit `edits` of this broker's own configs, or else of every broker's.
 pub(in crate::v1) fn of_defaults(context: &Context, edits: &Edits, is_own: bool) -> Changes {
-    let mut guarded = CONFIGS.into_iter().filter_map(|name| topic_config(name)?.broker_synonym);
-    if !guarded.any(|name| edits.contains_key(name)) {
-        return Vec::new();
+    let guarded = CONFIGS.into_iter().filter_map(|name| topic_config(name)?.broker_synonym);
+    if !guarded.chain([OFFSETS_RETENTION]).any(|name| edits.contains_key(name)) {
+        return Changes::default();
     }
     let image = context.broker.controller.image();
     let (id, started) = (context.broker.id(), &image.own_configs().started);
@@ -82,7 +91,9 @@ pub(in crate::v1) fn of_defaults(context: &Context, edits: &Edits, is_own: bool)
         let change = all.find(|change| !change.causes(0).is_empty());
         changes.extend(change.map(|change| (Arc::clone(topic), change)));
     }
-    changes
+    let minutes = |configs: &BrokerConfigs| configs.number::<i64>(OFFSETS_RETENTION);
+    let expires_offsets = brokers.iter().any(|(old, new)| minutes(new) < minutes(old));
+    Changes { topics: changes, expires_offsets }
 }
 
 fn edited(configs: &Configs, edits: &Edits) -> Configs {
@@ -147,7 +158,17 @@ pub(in crate::v1) fn check_load(
 async fn losses(context: &Context, changes: Changes) -> Vec<RecordLoss> {
     let mut by_needs: BTreeMap<Needs, Vec<AtRisk>> = BTreeMap::new();
     let (now_ms, mut found) = (now_ms(), Vec::new());
-    for (topic, change) in changes {
+    found.extend(changes.expires_offsets.then(|| RecordLoss {
+        topic: None,
+        cause: "offsets".to_owned(),
+        records: 0,
+        total: 0,
+        precision: Precision::Unknown.name().to_owned(),
+        description: format!(
+            "a lower {OFFSETS_RETENTION} can expire the offsets of idle groups, which then skip records"
+        ),
+    }));
+    for (topic, change) in changes.topics {
         let causes = change.causes(now_ms);
         if !causes.is_empty() {
             by_needs.entry(Needs::of(&causes)).or_default().push((topic, causes));

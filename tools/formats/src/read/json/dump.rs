@@ -15,6 +15,8 @@ use crate::read::{Rows, records};
 
 /// Kafka UI's serdes that show the stored text.
 const TEXT_SERDES: [&str; 3] = ["String", "Fallback", "JSON"];
+/// The fields in which AKHQ and jangbu's HTTP API list the records of a page.
+const PAGE_LISTS: [&str; 2] = ["results", "records"];
 
 /// The members of an object.
 struct Dump<'a> {
@@ -66,6 +68,15 @@ pub(super) fn record(object: &str, line: u64, intent: Intent) -> Result<Option<R
         return Ok(None);
     }
     let members: BTreeMap<String, &RawValue> = serde_json::from_str(object).map_err(no_object)?;
+    if !intent.has_schema
+        && let Some(list) =
+            PAGE_LISTS.iter().find(|it| members.get(**it).is_some_and(|it| lists_records(it)))
+    {
+        return Err(format!(
+            "it looks like a page of records that another tool has saved; load them with `jq '.{list}[]'`, or add \
+             --rows values to send the whole page as one value"
+        ));
+    }
     let (names, values): (Vec<_>, _) = members.into_iter().unzip();
     let dump = Dump { layout: Layout::of(&names), names, values, intent };
     let has_content = dump.part("value").or(dump.part("key")).is_some();
@@ -77,6 +88,13 @@ pub(super) fn record(object: &str, line: u64, intent: Intent) -> Result<Option<R
     }
     let is_suspect = dump.layout.resembles_record() || dump.is_envelope();
     if is_suspect && !intent.has_schema { Err(AMBIGUOUS.to_owned()) } else { Ok(None) }
+}
+
+/// Whether it is an array that begins with a record.
+fn lists_records(json: &RawValue) -> bool {
+    let rows = serde_json::from_str::<Vec<BTreeMap<String, &RawValue>>>(json.get());
+    let first = rows.ok().and_then(|rows| rows.into_iter().next());
+    first.is_some_and(|row| Layout::of(&Vec::from_iter(row.into_keys())).resembles_record())
 }
 
 impl<'a> Dump<'a> {

@@ -11,7 +11,7 @@ use jangbu_client::Acquired;
 use jangbu_formats::write::decoded::Decoded;
 use tokio::sync::watch;
 
-use super::pipe;
+use crate::consume::pipe;
 use crate::consume::print::Printer;
 
 /// How long stopping waits for a write that has begun.

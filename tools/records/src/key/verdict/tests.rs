@@ -37,6 +37,7 @@ fn facts(log: Log) -> Facts {
         sources: Vec::new(),
         conflicts: Vec::new(),
         unchecked: Vec::new(),
+        unsupported: Vec::new(),
     }
 }
 

@@ -1,5 +1,5 @@
 //! Waits for the reader of a pipe. A write succeeds as soon as the pipe has buffered it, so `head -1` would otherwise make
-//! a queue accept every job that fits into that buffer.
+//! a group commit, or a queue accept, every record that fits into that buffer.
 
 use std::os::fd::AsFd;
 use std::os::unix::fs::FileTypeExt;
@@ -22,18 +22,33 @@ pub(super) fn is_output() -> bool {
 /// # Errors
 /// [`io::ErrorKind::BrokenPipe`] if it has closed the pipe before.
 pub(super) fn wait_until_empty(pipe: &impl AsFd) -> io::Result<()> {
-    let (mut pause_ns, mut is_closed) = (PAUSE_NS_MIN, false);
-    while ioctl_fionread(pipe)? > 0 {
-        if is_closed {
-            return Err(io::ErrorKind::BrokenPipe.into());
-        }
-        // Without events to wait for, only an error or a hangup ends the pause.
-        let mut fds = [PollFd::new(pipe, PollFlags::empty())];
-        let pause = Timespec { tv_sec: 0, tv_nsec: pause_ns };
-        is_closed = retry_on_intr(|| poll(&mut fds, Some(&pause)))? > 0;
-        pause_ns = (pause_ns * 2).min(PAUSE_NS_MAX);
+    let mut pause_ns = PAUSE_NS_MIN;
+    while !is_empty_or_pause(pipe, &mut pause_ns)? {}
+    Ok(())
+}
+
+/// As [`wait_until_empty`], but it can be cancelled between two checks.
+pub(super) async fn emptied(pipe: &impl AsFd) -> io::Result<()> {
+    let mut pause_ns = PAUSE_NS_MIN;
+    while !is_empty_or_pause(pipe, &mut pause_ns)? {
+        tokio::task::yield_now().await;
     }
     Ok(())
+}
+
+fn is_empty_or_pause(pipe: &impl AsFd, pause_ns: &mut Nsecs) -> io::Result<bool> {
+    if ioctl_fionread(pipe)? == 0 {
+        return Ok(true);
+    }
+    // Without events to wait for, only an error or a hangup ends the pause.
+    let mut fds = [PollFd::new(pipe, PollFlags::empty())];
+    let pause = Timespec { tv_sec: 0, tv_nsec: *pause_ns };
+    let is_closed = retry_on_intr(|| poll(&mut fds, Some(&pause)))? > 0;
+    if is_closed && ioctl_fionread(pipe)? > 0 {
+        return Err(io::ErrorKind::BrokenPipe.into());
+    }
+    *pause_ns = (*pause_ns * 2).min(PAUSE_NS_MAX);
+    Ok(false)
 }
 
 #[cfg(all(test, target_os = "linux"))]
