@@ -230,6 +230,8 @@ impl ClusterHealth {
         let mut checks = stop::checks(&self.view, broker.0)?;
         let mixed = bootstrap::check(&self.view);
         checks.extend(mixed.map(|it| HealthCheck::new(BROKERS, vec![it])));
+        let lacking = backup::without(&self.view, broker.0);
+        checks.extend(lacking.map(|it| HealthCheck::new(BACKUP, vec![it])));
         Some(checks)
     }
 }

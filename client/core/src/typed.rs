@@ -28,6 +28,7 @@ mod consumer;
 mod decoder;
 mod encoder;
 mod error;
+pub(crate) mod finite;
 #[cfg(feature = "share")]
 mod share;
 

@@ -466,6 +466,7 @@ pub(crate) static OFFSET_COMMIT: Response = Response { flexible: 8, tagged_heade
     field("throttle_time_ms", INT32).since(3),
     field("topics", Array(&Struct(&layout(&[
         field("name", String).until(9),
+        field("topic_id", UUID).since(10),
         field("partitions", Array(&Struct(&layout(&[
             field("partition_index", INT32),
             field("error_code", INT16),

@@ -100,7 +100,7 @@ fn every() -> Vec<(Case, i16)> {
         case::<ConsumerGroupDescribeRequest>,
         case::<DeleteGroupsRequest>,
         case::<OffsetFetchRequest>,
-        case::<OffsetCommitRequest>,
+        || Case { versions: 2..=10, ..case::<OffsetCommitRequest>() },
         case::<OffsetDeleteRequest>,
         case::<JoinGroupRequest>,
         case::<SyncGroupRequest>,

@@ -111,6 +111,8 @@ pub(super) struct Membership {
     adoptions: u32,
     /// How long a revocation waits for partition streams.
     drain_timeout: Duration,
+    /// The next revocation is the last.
+    is_closing: bool,
 }
 
 impl std::fmt::Debug for Membership {
@@ -159,6 +161,7 @@ impl Membership {
             step: None,
             has_revoked: false,
             adoptions: 0,
+            is_closing: false,
         }
     }
 
@@ -340,13 +343,14 @@ impl Consumer {
             let drain_max = self.close_timeout() - (self.close_timeout() / 2).min(COMMIT_TIME);
             let Some(group) = &mut self.group else { return drop(done.send(earlier)) };
             let link = group.link.clone();
-            group.drain_timeout = group.drain_timeout.min(drain_max);
+            (group.drain_timeout, group.is_closing) = (group.drain_timeout.min(drain_max), true);
             group.hear();
             if matches!(group.pending, Some(Signal::Lost(_) | Signal::Refused(_))) {
                 link.committer.evict(&[]);
             }
             self.revoke(self.assignment(), self.is_subscribed());
             let committed = self.finish_step().await.flatten();
+            link.committer.close();
             let _ = done.send(committed.and(earlier));
             // Only now, since a commit needs the newest epoch.
             self.group.iter_mut().for_each(Membership::stop_heartbeat);

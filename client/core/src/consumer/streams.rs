@@ -160,7 +160,8 @@ impl PartitionStreams {
     /// stream is polled again or dropped, so call this from another task than those that read.
     ///
     /// # Errors
-    /// Those of [`Consumer::close`].
+    /// Those of [`Consumer::close`], and [`Error::Timeout`] if a record was not finished in time. The records before it are
+    /// committed as usual, and it is delivered again.
     pub async fn close(self) -> Result<()> {
         let Self { commands, driver, close_timeout, .. } = self;
         let (sender, committed) = oneshot::channel();

@@ -129,6 +129,18 @@ pub(super) fn check(view: &View) -> Vec<HealthFinding> {
     all.flatten().collect()
 }
 
+/// The brokers that could not serve the tiered records of `stopped`. One that lacks the store itself may stop, which is how it gets
+/// one. Without tiered records any may, which is how the backup is turned off.
+pub(super) fn without(view: &View, stopped: i32) -> Option<HealthFinding> {
+    let (_, vitals) = view.vitals().find(|(id, _)| *id == stopped)?;
+    vitals.backup.as_ref().filter(|backup| backup.has_tiered_records)?;
+    let what = "tiered records could become unreadable, because no object store is set";
+    let remedy = "first restart those brokers with the cluster's --object-store";
+    about_vitals(view, (Warning, what, remedy), |vitals| {
+        vitals.backup.as_ref()?.store.is_empty().then(String::new)
+    })
+}
+
 fn misplaced(view: &View) -> Option<HealthFinding> {
     let what = "the object store is inside the data directory, and would be lost with it";
     let remedy = "stop the brokers, move the store to another disk, and change --object-store";

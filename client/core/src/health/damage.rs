@@ -64,7 +64,7 @@ pub(super) fn ranges(view: &View) -> Vec<DamagedRange> {
 
 pub(super) fn records(view: &View) -> impl Iterator<Item = HealthFinding> {
     let (lost, repairing): (Vec<_>, Vec<_>) = ranges(view).into_iter().partition(|it| it.is_lost);
-    let remedy = "consumers stop there; restore the files, or give the records up with `jangbu cluster discard-lost`";
+    let remedy = "consumers stop there; restore the files, or give the records up with `jangbu cluster discard-lost`; `jangbu topic restore --as` can bring them back from a backup";
     let lost = about_ranges(Critical, "no intact copy", remedy, &lost);
     let remedy = "wait, and start the brokers that are down: they may have the only intact copy";
     let repairing = about_ranges(Warning, "being repaired", remedy, &repairing);

@@ -144,7 +144,7 @@ impl Parsed {
 /// | `uuid` | `Uuid` or text |
 /// | `enum` | An enum of unit variants, or text |
 /// | `record`, `map`, `array` | Structs, maps, sequences and tuples. A missing field gets its default |
-/// | A union | `Option`, a value that fits a branch, or an enum. A variant takes the branch of its name, or else of its position |
+/// | A union | `Option`, a value that fits a branch, or an enum. A variant takes the branch of its name, or else of its position. Among several records, enums or equally long `fixed`, the variant or its content must have the branch's name |
 ///
 /// A newtype stands for its content, and `serde_json::Value` for any type. serde buffers the content of flattened fields and of
 /// untagged and internally tagged enums without its type, so a time in them decodes only as an integer.

@@ -8,6 +8,7 @@ use serde::de::DeserializeOwned;
 
 use super::wire::{prefixed, shortened, undecodable};
 use super::{Error, Framed, Registry, Result, SchemaType, Source};
+use crate::typed::finite::Finite;
 
 /// Encodes values as JSON. It does not validate them against the schema.
 #[derive(Debug, Clone)]
@@ -33,10 +34,10 @@ impl JsonEncoder {
     /// A record's key or value.
     ///
     /// # Errors
-    /// [`Error::Encode`] if the value has no JSON form.
+    /// [`Error::Encode`] if the value has no JSON form, as with NaN or infinity.
     pub fn encode<T: Serialize>(&self, value: &T) -> Result<Bytes> {
         let mut bytes = prefixed(self.id);
-        serde_json::to_writer(&mut bytes, value)
+        serde_json::to_writer(&mut bytes, &Finite(value))
             .map_err(|error| Error::Encode(shortened(error)))?;
         Ok(bytes.into())
     }

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use super::finite::Finite;
 use crate::Record;
 
 type Cause = Box<dyn std::error::Error + Send + Sync>;
@@ -113,13 +114,13 @@ impl<T: std::str::FromStr<Err: Into<Cause>> + Send> Decode<T> for Text {
     }
 }
 
-/// JSON through serde, without a schema id.
+/// JSON through serde, without a schema id. It refuses NaN and infinity, which JSON does not have.
 #[derive(Debug, Clone, Copy)]
 pub struct Json;
 
 impl<T: Serialize + ?Sized> Encode<T> for Json {
     fn encode(&self, value: &T) -> Result<Bytes, CodecError> {
-        serde_json::to_vec(value).map(Bytes::from).map_err(CodecError::invalid)
+        serde_json::to_vec(&Finite(value)).map(Bytes::from).map_err(CodecError::invalid)
     }
 }
 

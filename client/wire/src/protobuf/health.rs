@@ -306,6 +306,9 @@ pub struct Backup {
     /// The store is a directory inside the data directory of this node.
     #[prost(bool, tag = "16")]
     pub is_in_data_directory: bool,
+    /// A replica on this node has records in the store.
+    #[prost(bool, tag = "17")]
+    pub has_tiered_records: bool,
 }
 /// What the controller's verification and collector have found.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -45,7 +45,12 @@ pub fn backup(broker: &Broker) -> Backup {
         checks: status.checks,
         is_fenced: status.is_fenced,
         is_in_data_directory: broker.backup.is_in_data_directory.load(Ordering::Relaxed),
+        has_tiered_records: has_tiered_records(broker),
     }
+}
+
+fn has_tiered_records(broker: &Broker) -> bool {
+    broker.replicas.all().iter().any(|one| one.has_remote_records())
 }
 
 /// How this node's flags differ from the cluster's policy.
@@ -60,7 +65,7 @@ fn disagreement(broker: &Broker) -> Option<String> {
             return Some(format!("no object store is set, but the cluster's is {}", policy.store));
         }
         (None, None) => {
-            let is_tiered = broker.replicas.all().iter().any(|one| one.has_remote_records());
+            let is_tiered = has_tiered_records(broker);
             return is_tiered.then(|| "no object store is set, but records are tiered".to_owned());
         }
     };

@@ -127,6 +127,8 @@ async fn the_next_member_begins_where_the_one_before_committed() {
     let committed = committer.committed(std::slice::from_ref(&place)).await.unwrap();
     assert_eq!(committed[&place], 30);
     first.close().await.unwrap();
+    let late = committer.commit(&[(place, 1)].into()).await;
+    assert!(matches!(late, Err(Error::Invalid(_))), "{late:?}");
     let mut second = client.consumer(config);
     second.subscribe([&topic]).unwrap();
     let received = timeout(PATIENCE, second.next_record()).await.unwrap().unwrap();

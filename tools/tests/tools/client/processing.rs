@@ -115,6 +115,30 @@ async fn a_stream_ends_at_revocation_which_waits_for_its_current_record() {
 }
 
 #[tokio::test]
+async fn closing_the_streams_fails_only_if_a_record_is_not_finished_in_time() {
+    let broker = Broker::get();
+    let (client, topic) = broker.with_topic(1).await;
+    fill(&client, &topic, 0, 0..10).await;
+    let config = broker.member(|group| group.revocation_timeout = Duration::from_millis(100));
+    let join = || subscribed(&client, config.clone(), &topic).into_partition_streams();
+    let mut streams = join();
+    let mut stuck = streams.next_stream().await.unwrap();
+    for offset in 0..3 {
+        assert_eq!(next_offset(&mut stuck).await, Some(offset));
+    }
+    let closed = streams.close().await;
+    assert!(matches!(closed, Err(jangbu_client::Error::Timeout { .. })), "{closed:?}");
+    assert_eq!(committed(&client, &topic).await, 2);
+
+    let mut streams = join();
+    let _unread = streams.next_stream().await.unwrap();
+    // Records arrive meanwhile.
+    tokio::time::sleep(Duration::from_millis(300)).await;
+    streams.close().await.unwrap();
+    assert_eq!(committed(&client, &topic).await, 2);
+}
+
+#[tokio::test]
 async fn a_stream_seeks_and_one_that_is_dropped_restarts_at_its_unprocessed_record() {
     let broker = Broker::get();
     let (client, topic) = broker.with_topic(1).await;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use jangbu_client::{
-    Client, CommitMode, Config, Error, Isolation, OffsetReset, Partitioner, Producer,
+    Client, CommitMode, Config, Error, ErrorCode, Isolation, OffsetReset, Partitioner, Producer,
     ProducerConfig, Record, TopicPartition, TransactionConfig, TransactionError, partition_for_key,
 };
 use tokio::time::{sleep, timeout};
@@ -83,8 +83,6 @@ async fn a_topic_that_is_created_again_is_read_from_its_start_or_reported() {
     // It is longer than the old one, so the old positions are valid offsets.
     let (admin, _) = broker.with_topic(1).await;
     fill(&admin, &topic, 0, 100..130).await;
-    // The age after which a commit checks the topic id.
-    sleep(Duration::from_secs(1)).await;
     member.commit().await.unwrap();
     assert_eq!(committed(&admin, &topic).await, 0);
     let error = strict.poll(PATIENCE).await.unwrap_err();
@@ -93,6 +91,23 @@ async fn a_topic_that_is_created_again_is_read_from_its_start_or_reported() {
     for consumer in [&mut member, &mut strict, &mut latest] {
         assert_eq!(read(consumer, 30).await, Vec::from_iter(100..130));
     }
+}
+
+#[tokio::test]
+async fn the_coordinator_refuses_the_offsets_of_a_topic_that_has_just_been_recreated() {
+    let broker = Broker::get();
+    let (admin, topic) = broker.with_topic(1).await;
+    fill(&admin, &topic, 0, 0..10).await;
+    // Its own client, whose metadata does not learn of the deletion.
+    let client = broker.client().await;
+    let mut consumer = client.consumer(broker.member(|group| group.auto_commit = None));
+    consumer.assign(&topic, 0, 0);
+    read(&mut consumer, 10).await;
+    delete(&broker, &topic).await;
+    let (admin, _) = broker.with_topic(1).await;
+    let error = consumer.commit().await.unwrap_err();
+    assert_eq!((error.code(), error.topic()), (Some(ErrorCode::UnknownTopicId), Some(&*topic)));
+    assert_eq!(committed(&admin, &topic).await, 0);
 }
 
 #[tokio::test]
@@ -139,6 +154,7 @@ async fn a_deleted_topic_stops_neither_commits_nor_other_topics() {
     let (committer, offsets) = (consumer.committer().unwrap(), consumer.positions());
     let error = timeout(PATIENCE, committer.commit(&offsets)).await.unwrap().unwrap_err();
     assert_eq!(error.topic(), Some(&*retired), "{error}");
+    assert_eq!(error.code(), Some(ErrorCode::UnknownTopicOrPartition));
     until_async(PATIENCE, "the group drops the topic", async || {
         consumer.poll(Duration::from_millis(50)).await.unwrap();
         consumer.assignment() == [TopicPartition::new(&*kept, 0)]

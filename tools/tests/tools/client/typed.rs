@@ -8,12 +8,14 @@ use jangbu_client::schema::{
 };
 use jangbu_client::testing::TestCluster;
 use jangbu_client::typed::{
-    CodecError, Decode, Decoder, Encoder, Error, Input, Json, Part, Text, TypedConsumer,
+    CodecError, Decode, Decoder, Encode, Encoder, Error, Input, Json, Part, Text, TypedConsumer,
 };
 use jangbu_client::{
     Acknowledgement, BrokerId, Bytes, Client, ConfigChange, ConfigResource, Consumer, Isolation,
     Received, Record, ShareConfig, TopicPartition, TransactionConfig,
 };
+use serde::Serialize;
+use serde_json::json;
 use tokio::sync::{Mutex, mpsc};
 use tokio::time::timeout;
 
@@ -221,4 +223,59 @@ async fn each_format_is_read_after_the_first_broker_died_and_an_outage_is_not_a_
     let registry = Registry::new(config).unwrap();
     let texts = Decoder::<_, String>::for_values(ProtobufDecoder::new(&registry, None));
     assert!(matches!(texts.decode(received(second)).await, Err(Error::Unavailable(_))));
+}
+
+#[test]
+fn json_refuses_nan_and_infinity_at_any_depth_and_changes_nothing_else() {
+    #[derive(Serialize)]
+    enum Reading {
+        Plain(f64),
+        Pair(u128, f64),
+        Named { all: Vec<Option<f64>> },
+    }
+    #[derive(Serialize)]
+    struct Flat {
+        #[serde(flatten)]
+        rest: std::collections::BTreeMap<char, Reading>,
+    }
+    for number in [1.5, f64::NAN, f64::NEG_INFINITY] {
+        let named = Reading::Named { all: vec![None, Some(number)] };
+        for reading in [Reading::Plain(number), Reading::Pair(u128::MAX, number), named] {
+            let value = (json!({ "a": null }), Flat { rest: [('x', reading)].into() });
+            let expected = number.is_finite().then(|| serde_json::to_vec(&value).unwrap());
+            assert_eq!(Json.encode(&value).ok().map(|bytes| bytes.to_vec()), expected);
+        }
+    }
+    let error = Json.encode(&f32::INFINITY).unwrap_err().to_string();
+    assert!(error.starts_with("JSON has no number inf"), "{error}");
+}
+
+#[tokio::test]
+async fn avro_takes_one_of_several_records_only_by_its_name() {
+    #[derive(Serialize)]
+    struct Debit {
+        sum: i32,
+    }
+    #[derive(Serialize)]
+    enum Change {
+        Out(Debit),
+        In { sum: i32 },
+    }
+    let cluster = TestCluster::builder().with_binary(JANGBU).start().await.unwrap();
+    let registry = Registry::new(RegistryConfig::for_urls(&cluster.schema_registry_url())).unwrap();
+    let [debit, credit] = ["Debit", "Credit"].map(
+        |name| json!({ "type": "record", "name": name, "fields": [{ "name": "sum", "type": "int" }] }),
+    );
+    for (subject, union, expected) in [
+        ("same-order", json!([debit, credit]), [Some(0), None]),
+        ("swapped", json!([credit, debit]), [None, None]),
+        ("one-record", json!(["string", credit]), [None, Some(2)]),
+    ] {
+        let source = Source::Register(Definition::new(SchemaType::Avro, union.to_string()));
+        let encoder = AvroEncoder::new(&registry, subject, source).await.unwrap();
+        let changes = [Change::Out(Debit { sum: 1 }), Change::In { sum: 1 }];
+        // The branch follows the five bytes of the schema id.
+        let branches = changes.map(|change| encoder.encode(&change).ok().map(|bytes| bytes[5]));
+        assert_eq!(branches, expected, "{subject}");
+    }
 }

@@ -61,6 +61,8 @@ struct State {
     /// How many memberships have ended.
     ended: u64,
     is_evicted: bool,
+    /// The consumer has made its last commit.
+    is_closed: bool,
     /// Partition streams wait for pending transactions themselves, so an assignment need not.
     defers_stability: bool,
     /// The partitions that were lost in an eviction, and not assigned since.
@@ -124,6 +126,7 @@ impl Committer {
             identity: Identity::nobody(config.instance_id.clone()),
             ended: 0,
             is_evicted: false,
+            is_closed: false,
             defers_stability: false,
             lost: BTreeSet::new(),
             running: None,
@@ -160,6 +163,11 @@ impl Committer {
         state.lost.extend(partitions.iter().cloned());
     }
 
+    /// Refuses all later commits. A group without members would accept them, over the offsets of later owners.
+    pub(super) fn close(&self) {
+        self.state().is_closed = true;
+    }
+
     pub(in crate::consumer) fn is_evicted(&self) -> bool {
         self.state().is_evicted
     }
@@ -183,8 +191,12 @@ impl Committer {
     /// # Errors
     /// [`Error::Broker`], for instance with `UnknownMemberId`, `IllegalGeneration` or `FencedMemberEpoch` after the group has
     /// evicted this member, or `UnknownTopicOrPartition`; those of the connection after the request timeout.
+    /// [`Error::Invalid`] once its consumer has been closed.
     pub async fn commit(&self, offsets: &BTreeMap<TopicPartition, i64>) -> Result<()> {
         self.check_fencing()?;
+        if self.state().is_closed {
+            return Err(Error::Invalid("the consumer is closed; commit before `close`".into()));
+        }
         self.start(offsets.clone()).wait().await
     }
 

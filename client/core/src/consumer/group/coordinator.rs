@@ -102,6 +102,19 @@ impl Coordinator {
         self.route.wait(&open, false, pending.response()).await
     }
 
+    /// The same in `newer`, a version beyond [`Api::MAX`], if the coordinator supports it. The request must suit the older ones too.
+    pub(crate) async fn call_preferring<R: Api>(
+        &self,
+        request: &R,
+        newer: Option<i16>,
+    ) -> Result<R::Response> {
+        let open = self.route.connection().await?;
+        let newer = newer.filter(|version| open.1.supports::<R>(*version));
+        let version = newer.map_or_else(|| open.1.version::<R>(), Ok)?;
+        let pending = open.1.submit_version(request, version, open.1.request_timeout())?;
+        self.route.wait(&open, false, pending.response()).await
+    }
+
     /// Looks for the coordinator anew, if `error` may mean that it is elsewhere.
     pub(crate) fn doubt(&self, error: &Error) {
         let moved = match error {

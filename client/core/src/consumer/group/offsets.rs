@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use futures_util::future::BoxFuture;
 use kafka_protocol::messages::offset_commit_request::{
@@ -13,9 +13,10 @@ use kafka_protocol::messages::offset_commit_request::{
 use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
 use kafka_protocol::messages::{OffsetCommitRequest, OffsetFetchRequest};
 use kafka_protocol::protocol::StrBytes;
+use uuid::Uuid;
 
 use super::committer::{Committer, Entries, Failures, Identity};
-use super::recreated::{of_recreated_topics, refresh_topics};
+use super::recreated::{of_recreated_topics, refresh_topics, refusal};
 use crate::client::topic_name;
 use crate::deadline::after;
 use crate::error::About;
@@ -23,6 +24,8 @@ use crate::{Error, ErrorCode, Result, TopicPartition};
 
 /// OffsetFetch can ask for commits that no open transaction may take back from this version on (KIP-447).
 const VERSION_STABLE: i16 = 7;
+/// OffsetCommit names topics by id from this version on.
+const VERSION_TOPIC_IDS: i16 = 10;
 
 /// Committed offsets, each with its leader epoch.
 pub(super) type Commits = BTreeMap<TopicPartition, (i64, i32)>;
@@ -49,7 +52,12 @@ impl Committer {
             let is_current = refresh_topics(cluster, unknown).await;
             let mut again = Failures::new();
             for (place, error) in errors {
-                if !(is_transient(&error) || self.awaits_generation(&error, attempt))
+                let entry = entries.get(&place).filter(|_| is_unknown(&error));
+                if let Some(recreated) =
+                    entry.and_then(|it| refusal(cluster, group, (&place, it.offset), it.topic?))
+                {
+                    failures.insert(place, recreated);
+                } else if !(is_transient(&error) || self.awaits_generation(&error, attempt))
                     || (is_unknown(&error) && is_current && self.is_gone(&place))
                 {
                     failures.insert(place, error);
@@ -82,22 +90,40 @@ impl Committer {
         topic.is_none_or(|topic| topic.partitions.iter().all(|it| it.number != place.partition))
     }
 
+    /// The id of the topic that each entry was read from, or else of today's topic of its name. Empty if the commit goes by
+    /// name: nothing was read, or an id is unknown.
+    fn topic_ids(&self, entries: &Entries) -> Vec<Uuid> {
+        if entries.values().all(|entry| entry.topic.is_none()) {
+            return Vec::new();
+        }
+        let cached = |name: &str| self.coordinator.cluster.cached(name).map(|topic| topic.id);
+        let ids = entries.iter().map(|(place, entry)| {
+            let id = entry.topic.map(|seen| seen.id).or_else(|| cached(&place.topic));
+            id.filter(|id| !id.is_nil())
+        });
+        ids.collect::<Option<_>>().unwrap_or_default()
+    }
+
     async fn commit_once(&self, entries: &Entries, identity: Identity) -> Failures {
         if entries.is_empty() {
             return Failures::new();
         }
+        let ids = self.topic_ids(entries);
         let mut topics: Vec<OffsetCommitRequestTopic> = Vec::new();
-        for (place, entry) in entries {
+        for (at, (place, entry)) in entries.iter().enumerate() {
+            let id = ids.get(at).copied().unwrap_or_default();
             let partition = OffsetCommitRequestPartition::default()
                 .with_partition_index(place.partition)
                 .with_committed_offset(entry.offset)
                 .with_committed_leader_epoch(entry.epoch)
                 .with_committed_metadata(Some(StrBytes::default()));
-            match topics.last_mut().filter(|last| last.name.as_str() == &*place.topic) {
+            let last = topics.last_mut();
+            match last.filter(|last| last.name.as_str() == &*place.topic && last.topic_id == id) {
                 Some(last) => last.partitions.push(partition),
                 None => topics.push(
                     OffsetCommitRequestTopic::default()
                         .with_name(topic_name(&place.topic))
+                        .with_topic_id(id)
                         .with_partitions(vec![partition]),
                 ),
             }
@@ -108,7 +134,8 @@ impl Committer {
             .with_group_instance_id(identity.instance.map(StrBytes::from_string))
             .with_generation_id_or_member_epoch(identity.generation)
             .with_topics(topics);
-        let response = match self.coordinator.call(&request, Duration::ZERO).await {
+        let newer = (!ids.is_empty()).then_some(VERSION_TOPIC_IDS);
+        let response = match self.coordinator.call_preferring(&request, newer).await {
             Ok(response) => response,
             Err(error) => {
                 let about = About::all("commit offsets for", entries.keys());
@@ -119,9 +146,17 @@ impl Committer {
         let mut failures = Failures::new();
         for topic in &response.topics {
             for result in topic.partitions.iter().filter(|result| result.error_code != 0) {
-                let place = TopicPartition::new(topic.name.as_str(), result.partition_index);
+                let by_id = |id: Uuid| request.topics.iter().find(|asked| asked.topic_id == id);
+                let asked = Some(topic.topic_id).filter(|id| !id.is_nil()).and_then(by_id);
+                let name = asked.map_or(&topic.name, |asked| &asked.name);
+                let place = TopicPartition::new(name.as_str(), result.partition_index);
                 let offset = entries.get(&place).map(|entry| entry.offset);
-                let (code, at) = (result.error_code, (&*place.topic, place.partition));
+                // A deleted topic has the same error in every version.
+                let code = match result.error_code == ErrorCode::UnknownTopicId.code() {
+                    true => ErrorCode::UnknownTopicOrPartition.code(),
+                    false => result.error_code,
+                };
+                let at = (&*place.topic, place.partition);
                 let checked = self.coordinator.check_place(code, "commit offsets for", at, offset);
                 failures.extend(checked.err().map(|error| (place, error)));
             }

@@ -1,4 +1,7 @@
 //! Keeps offsets that were read from a deleted topic from being committed to a new one of the same name, whose records they would skip.
+//!
+//! OffsetCommit 10 names topics by id, so the coordinator decides (`offsets.rs`). Older brokers and transactions have only this check,
+//! which misses a topic that was recreated within [`CURRENT`].
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,24 +26,30 @@ pub(super) async fn refresh_topics(cluster: &Cluster, mut topics: Vec<Arc<str>>)
 pub(super) async fn of_recreated_topics(
     cluster: &Cluster,
     group: &str,
-    mut offsets: Vec<(&TopicPartition, i64, SeenTopic)>,
+    offsets: Vec<(&TopicPartition, i64, SeenTopic)>,
 ) -> BTreeMap<TopicPartition, Error> {
-    offsets.retain(|(.., seen)| seen.at.elapsed() > CURRENT);
-    let names = offsets.iter().map(|(place, ..)| &place.topic);
+    let old = offsets.iter().filter(|(.., seen)| seen.at.elapsed() > CURRENT);
+    let names = old.map(|(place, ..)| &place.topic);
     let stale = names.filter(|name| !cluster.is_fresh(name, CURRENT)).cloned().collect();
     refresh_topics(cluster, stale).await;
-    offsets.retain(|(place, _, seen)| {
-        let topic = cluster.cached(&place.topic);
-        topic.is_some_and(|topic| !topic.id.is_nil() && topic.id != seen.id)
-    });
-    let refuse = |(place, offset, _): (&TopicPartition, i64, SeenTopic)| {
-        let about = About::of("commit offsets for", &place.topic, Some(place.partition));
-        let error = Error::Broker {
-            about: Box::new(about.offset(offset).group(group)),
-            code: ErrorCode::UnknownTopicId,
-            message: Some("the topic was deleted and created again".into()),
-        };
-        (place.clone(), error)
+    let refuse = |(place, offset, seen): (&TopicPartition, i64, SeenTopic)| {
+        Some((place.clone(), refusal(cluster, group, (place, offset), seen)?))
     };
-    offsets.into_iter().map(refuse).collect()
+    offsets.into_iter().filter_map(refuse).collect()
+}
+
+/// The error for an offset whose topic has another id in the cached metadata.
+pub(super) fn refusal(
+    cluster: &Cluster,
+    group: &str,
+    (place, offset): (&TopicPartition, i64),
+    seen: SeenTopic,
+) -> Option<Error> {
+    cluster.cached(&place.topic).filter(|topic| !topic.id.is_nil() && topic.id != seen.id)?;
+    let about = About::of("commit offsets for", &place.topic, Some(place.partition));
+    Some(Error::Broker {
+        about: Box::new(about.offset(offset).group(group)),
+        code: ErrorCode::UnknownTopicId,
+        message: Some("the topic was deleted and created again".into()),
+    })
 }

@@ -41,11 +41,14 @@ struct Release {
     client: Client,
     isolation: Isolation,
     drain_timeout: Duration,
+    /// Streams that have not finished by then are an error, not only logged.
+    is_closing: bool,
 }
 
 impl Release {
     async fn run(mut self) -> Result<()> {
-        if timeout(self.drain_timeout, self.revocation.drain()).await.is_err() {
+        let is_drained = timeout(self.drain_timeout, self.revocation.drain()).await.is_ok();
+        if !is_drained {
             logging::warn!("revoking partitions whose streams have not finished their records");
         }
         let sought = self.finish_seeks().await;
@@ -69,6 +72,14 @@ impl Release {
                 let offset = progress.committable(assigned.position);
                 logging::warn!(%place, offset, "a record was not marked as processed; the marked ones after it will be delivered again");
             }
+        }
+        if self.is_closing && !is_drained {
+            let what = "the partition streams to finish their records";
+            return committed.and(Err(Error::Timeout {
+                about: None,
+                what,
+                after: self.drain_timeout,
+            }));
         }
         committed
     }
@@ -142,6 +153,7 @@ impl Consumer {
             client: self.client.clone(),
             isolation: self.config.isolation,
             drain_timeout: group.drain_timeout,
+            is_closing: group.is_closing,
         };
         self.start_step(async move { Outcome::Revoked(release.run().await) });
     }

@@ -22,7 +22,7 @@ use self::branch::{Branches, Search, Shape};
 use self::compound::Compound;
 use super::mismatch::{Mismatch, Result};
 use super::temporal::Temporal;
-use super::types::{defined, is_named, prefers_text, wrapped, wrapped_variant};
+use super::types::{defined, describe, is_named, prefers_text, wrapped, wrapped_variant};
 
 /// How often a value may go back from inside a branch, since the attempts multiply in nested unions.
 const RETRIES_MAX: usize = 1 << 16;
@@ -43,6 +43,8 @@ enum Role {
     Optional,
     /// The key of a map, where integers become text.
     Key,
+    /// The content of a variant whose position has chosen one of several similar branches. Its type must confirm that by name.
+    Positional,
 }
 
 impl<'a> Output<'a> {
@@ -95,7 +97,12 @@ impl<'o, 'a> Writer<'o, 'a> {
     /// The type to write. In a union, this writes the index of the next branch to try.
     #[inline]
     fn select(&mut self, shape: Shape) -> Result<&'a Schema> {
-        let Some(branches) = self.branches() else { return Ok(self.schema) };
+        let Some(branches) = self.branches() else {
+            if self.role == Role::Positional && !shape.names(self.schema) {
+                return Err(unnamed(shape, self.schema));
+            }
+            return Ok(self.schema);
+        };
         let index = self.search.next(&branches, shape);
         let index = index.ok_or_else(|| Mismatch::unfit(shape.describe(), self.schema))?;
         put_length(self.out.bytes, index);
@@ -132,8 +139,16 @@ impl<'o, 'a> Writer<'o, 'a> {
         let schema = self.select(shape)?;
         if let Shape::Variant { name, .. } = shape {
             self.check_variant(name)?;
+            if self.is_guess(schema, name) {
+                return Err(unnamed(shape, schema));
+            }
         }
         Compound::new(self.out, schema, shape, length)
+    }
+
+    /// Whether nothing but its position speaks for the `branch` of a variant, and another branch may be meant.
+    fn is_guess(&self, branch: &Schema, variant: &str) -> bool {
+        !is_named(branch, variant) && self.branches().is_some_and(|all| all.has_twin(branch))
     }
 
     /// Outside a union, only the schema's name could tell a reader the variant.
@@ -143,6 +158,16 @@ impl<'o, 'a> Writer<'o, 'a> {
             false => Err(Mismatch::unfit(format_args!("variant {name}"), self.schema)),
         }
     }
+}
+
+#[cold]
+fn unnamed(shape: Shape, branch: &Schema) -> Mismatch {
+    Mismatch::new(format!(
+        "only a variant's position matches {} to {}, and the union has similar branches; \
+         give the variant the name of its branch, as with `#[serde(rename)]`",
+        shape.describe(),
+        describe(branch)
+    ))
 }
 
 macro_rules! integers {
@@ -278,6 +303,9 @@ impl<'o, 'a> Serializer for Writer<'o, 'a> {
     ) -> Result<()> {
         self.check_variant(name)?;
         let schema = self.select(Shape::Variant { index, name })?;
+        if self.is_guess(schema, name) {
+            return self.out.write_as(value, schema, Role::Positional);
+        }
         self.out.write(value, wrapped_variant(schema, name).map_or(schema, |field| &field.schema))
     }
 
@@ -295,6 +323,9 @@ impl<'o, 'a> Serializer for Writer<'o, 'a> {
     fn serialize_tuple_struct(self, name: &'static str, length: usize) -> Result<Compound<'o, 'a>> {
         match self.branches().and_then(|branches| branches.named(name)) {
             Some(_) => self.compound(Shape::Struct(name), Some(length)),
+            None if self.role == Role::Positional => {
+                self.compound(Shape::Struct(name), Some(length))
+            }
             None => self.compound(Shape::Tuple(length), Some(length)),
         }
     }

@@ -72,6 +72,15 @@ impl<'a> Branches<'a> {
         self.all().find(|branch| is_named(branch, name))
     }
 
+    /// Whether only its name tells `branch` from another one, so that a value for the one may also fit the other.
+    pub(super) fn has_twin(&self, branch: &Schema) -> bool {
+        let is_alike = |other: &&Schema| match (branch, *other) {
+            (Schema::Record(_), Schema::Record(_)) | (Schema::Enum(_), Schema::Enum(_)) => true,
+            _ => fixed_size(branch).is_some_and(|size| fixed_size(other) == Some(size)),
+        };
+        self.all().filter(is_alike).count() > 1
+    }
+
     pub(super) fn has_bytes_and_fixed(&self, size: usize) -> bool {
         self.all().any(|branch| encoding(branch) == SchemaKind::Bytes)
             && self.all().any(|branch| fixed_size(branch) == Some(size))
@@ -136,6 +145,16 @@ impl<'a> Branches<'a> {
 }
 
 impl Shape {
+    /// Whether the value's type or variant has the name of `schema`.
+    pub(super) fn names(self, schema: &Schema) -> bool {
+        match self {
+            Self::Struct(name) | Self::Variant { name, .. } => is_named(schema, name),
+            Self::UnitVariant { of, name, .. } => is_named(schema, of) || is_named(schema, name),
+            Self::Wide(name) => matches!(schema, Schema::Fixed(it) if it.name.as_ref() == name),
+            _ => false,
+        }
+    }
+
     pub(super) fn describe(self) -> String {
         match self {
             Self::Primitive(kind) => format!("a value of type {kind:?}").to_lowercase(),
