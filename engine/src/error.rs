@@ -1,7 +1,7 @@
 //! What can go wrong in the engine, one variant per reaction of the caller.
 
 use std::borrow::Cow;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use crate::ids::{Index, Offset, PartitionId};
 use crate::platform::handles::shown;
@@ -67,9 +67,7 @@ pub enum Error {
         known: u32,
     },
     /// The store does not hold what it had acknowledged; [`crate::Options::accept_loss`] opens it all the same.
-    #[error("acknowledged records are missing from {dir}: {reason}; find the cause (disk, file system \
-         or a restored copy) and check the remaining data with `jangbu inspect verify {dir}`; \
-        `jangbu inspect repair {dir}` recovers what it can; to start without the rest, run `jangbu serve --accept-loss`", reason = shown(reason), dir = shown(dir.display()))]
+    #[error("acknowledged records are missing from {dir}: {reason}; {advice}", reason = shown(reason), dir = shown(dir.display()), advice = loss_advice(dir, reason))]
     Lost {
         /// The data directory.
         dir: PathBuf,
@@ -109,6 +107,24 @@ pub(crate) const SHARED_BLOCK: &str = "block of a shared SST file";
 
 /// How [`Error::Directory`] begins to describe a library of another version.
 pub(crate) const WRONG_LIBRARY: &str = "the linked RocksDB library";
+
+/// The reason of [`Error::Lost`] when none of RocksDB's files is left.
+pub(crate) const STORE_GONE: &str =
+    "store/ is missing or has been replaced by an empty directory, as after an interrupted copy";
+
+fn loss_advice(dir: &Path, reason: &str) -> String {
+    if reason == STORE_GONE {
+        return "nothing is left to repair: complete the copy or restore a backup; \
+                to start without the records, run `jangbu serve --accept-loss`"
+            .to_owned();
+    }
+    let dir = shown(dir.display());
+    format!(
+        "find the cause (disk, file system or a restored copy) and check the remaining data with \
+         `jangbu inspect verify {dir}`; `jangbu inspect repair {dir}` recovers what it can; \
+         to start without the rest, run `jangbu serve --accept-loss`"
+    )
+}
 
 fn directory_advice(reason: &str) -> &'static str {
     if reason.starts_with(WRONG_LIBRARY) {

@@ -5,9 +5,12 @@
 //! Not here: active buckets with a shared payload file are closed (`bucket.rs`), and such a file gets no holes (`payload/holes.rs`).
 
 use std::fs::{self, File};
-use std::io;
+use std::io::{self, Read};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+
+use rustix::fs::{SeekFrom, seek};
+use rustix::io::Errno;
 
 use crate::error::{Error, Result};
 use crate::platform::handles::shown;
@@ -19,6 +22,27 @@ use crate::store::watermark;
 /// Whether the file has another name.
 pub(crate) fn is_linked(file: &Path) -> bool {
     fs::metadata(file).is_ok_and(|found| found.nlink() > 1)
+}
+
+/// Replaces the file with a copy that has the same holes, if it has another name. Durable on return.
+pub(crate) fn unshare(file: &Path) -> io::Result<()> {
+    if !is_linked(file) {
+        return Ok(());
+    }
+    let from = File::open(file)?;
+    format::replace_with(file, |to| {
+        let mut end = 0;
+        loop {
+            let start = match seek(&from, SeekFrom::Data(end)) {
+                Err(Errno::NXIO) => return to.set_len(from.metadata()?.len()),
+                found => found?,
+            };
+            end = seek(&from, SeekFrom::Hole(start))?;
+            seek(&from, SeekFrom::Start(start))?;
+            seek(&*to, SeekFrom::Start(start))?;
+            io::copy(&mut (&from).take(end - start), to)?;
+        }
+    })
 }
 
 /// Replaces the shared files that are written in place, or locked, with copies. Fails while either directory is open.

@@ -9,7 +9,7 @@ use jangbu_engine::{Engine, Error};
 use proptest::prelude::Rng;
 
 use crate::damage::{files, rng};
-use crate::fixture::small;
+use crate::fixture::{payload_files, small};
 
 fn open(dir: &Path, accepts_loss: bool) -> embedded::Result<Store> {
     Store::open_with(dir, StoreOptions::new().memory_bytes(16 << 20).accept_loss(accepts_loss))
@@ -110,4 +110,32 @@ fn a_log_that_was_created_in_the_lost_end_of_the_journal_reuses_no_offset() {
         assert!(offset > lost, "{is_repaired}");
         assert_eq!(late().read(offset).next().unwrap().unwrap().value(), b"new");
     }
+}
+
+#[test]
+fn a_repair_without_a_store_does_not_advise_a_repair() {
+    let dir = tempfile::tempdir().unwrap();
+    open(dir.path(), false).unwrap().close().unwrap();
+    fs::remove_dir_all(dir.path().join("store")).unwrap();
+    let refusal = jangbu_engine::inspect::repair(dir.path()).unwrap_err().to_string();
+    assert!(refusal.contains("restore a backup") && !refusal.contains("inspect"), "{refusal}");
+}
+
+#[test]
+fn a_repair_leaves_a_truncated_payload_file_short_in_a_copy_that_shares_it() {
+    let [dir, copy] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let store = open(dir.path(), false).unwrap();
+    for seed in 0..3 {
+        store.log("events").unwrap().append(large(seed)).unwrap();
+        store.flush().unwrap();
+    }
+    store.close().unwrap();
+    let (file, link) = (payload_files(dir.path()).remove(0), copy.path().join("link"));
+    fs::hard_link(&file, &link).unwrap();
+    fs::File::options().write(true).open(&file).unwrap().set_len(300_000).unwrap();
+    let before = fs::read(&link).unwrap();
+    jangbu_engine::inspect::repair(dir.path()).unwrap();
+    assert!(fs::read(&link).unwrap() == before, "the repair has changed the copy");
+    let repaired = fs::read(&file).unwrap();
+    assert!(repaired.len() > 600_000 && repaired.starts_with(&before));
 }

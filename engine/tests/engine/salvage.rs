@@ -13,6 +13,7 @@ use jangbu_engine::{
     Engine, Entry, Error, Index, Offset, Options, PartitionId, PartitionLog, PayloadPart,
     RetentionClass, Term,
 };
+use kafka_protocol::records::Compression;
 use proptest::prelude::{Rng, RngExt};
 
 use crate::damage::{
@@ -22,7 +23,7 @@ use crate::fixture::{
     PowerCut, append, append_lazily, batch_entry, drop_dead, durable, indexes, log, open,
     payload_files, small,
 };
-use crate::keyed::{Read, records_of};
+use crate::keyed::{self, Read, records_of};
 
 const TRUNCATED: u32 = 1;
 const COMPACTED: u32 = 3;
@@ -202,6 +203,31 @@ fn compacted_records_that_are_lost_with_the_compaction_state_are_a_fault() {
 #[test]
 fn a_lost_compaction_that_did_not_change_the_size_is_a_fault() {
     lose_each_set_of_files(&[5, 2, 2]);
+}
+
+#[test]
+fn the_reported_loss_of_a_compacted_batch_begins_at_its_first_offset() {
+    let dir = tempfile::tempdir().unwrap();
+    let engine = open(dir.path(), options());
+    let compacted = log(&engine, COMPACTED);
+    compacted.set_keyed(true).unwrap();
+    for index in 0..2_u8 {
+        let records: Vec<_> = (0..10).map(|key| (vec![index, key], Some(vec![key]))).collect();
+        let batch = keyed::batch(&records, 1, Compression::None);
+        append(&compacted, vec![keyed::entry(index.into(), 1, batch)]);
+        compact(&compacted);
+        engine.flush().unwrap();
+    }
+    compacted.purge(compacted.settled().unwrap().upto).unwrap();
+    engine.flush().unwrap();
+    engine.close().unwrap();
+    let stored = files(dir.path());
+    let (newest, _) = stored.iter().rfind(|file| is_of("family compacted", *file)).unwrap();
+    fs::write(dir.path().join(newest), "damaged").unwrap();
+    repair(dir.path()).unwrap();
+    let losses = Store::open(dir.path()).unwrap().salvage_report().unwrap().losses;
+    let ranges: Vec<_> = losses.iter().map(|loss| (loss.start, loss.end)).collect();
+    assert_eq!(ranges, [(Offset(10), Some(Offset(20)))]);
 }
 
 /// Removes the MANIFEST and SST files of `meta` and `compacted`. Each record must then be served or reported.

@@ -149,7 +149,11 @@ fn losses(db: &Db, may_lack_end: impl Fn(PartitionId) -> bool) -> Result<Vec<Los
             .filter(|lost| lost.is_compacted)
             .filter_map(|lost| lost.within(state.area(partition)))
         {
-            faults.add_compacted(offsets.start..offsets.end.min(state.compaction.compacted_end));
+            let end = offsets.end.min(state.compaction.compacted_end);
+            if offsets.start < end {
+                let start = earliest_base(db, state.area(partition), offsets.start);
+                faults.add_compacted(start..end);
+            }
         }
         // The metadata log has no offsets, and cannot be used past a hole.
         let may_lack_end =
@@ -167,6 +171,14 @@ fn losses(db: &Db, may_lack_end: impl Fn(PartitionId) -> bool) -> Result<Vec<Los
         losses.extend(may_lack_end.then_some(Loss { partition, start: state.end, end: None }));
     }
     Ok(losses)
+}
+
+/// The lowest offset at which a lost batch can begin whose key, its last offset, is at least `key`: the end of the batch before it.
+fn earliest_base(db: &Db, area: keys::Area, key: Offset) -> Offset {
+    let mut batches = db.raw().raw_iterator_cf(&db.compacted());
+    batches.seek_for_prev(area.compacted_key(key));
+    let before = batches.key().filter(|found| found.starts_with(&area.prefix()));
+    before.and_then(keys::compacted_offset).map_or(Offset(0), |last| key.min(Offset(last.0 + 1)))
 }
 
 impl Store {

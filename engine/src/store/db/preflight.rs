@@ -22,7 +22,7 @@ use super::wal::Survey;
 use super::{Db, failed, outdated, prune, released, sst_files, wal, wal_gaps};
 use crate::encoding::keys::{self, BucketId, META, Tag};
 use crate::encoding::rows::{self, BucketState};
-use crate::error::{Error, Result};
+use crate::error::{Error, Result, STORE_GONE};
 use crate::options::Options;
 use crate::store::descriptors::Budget;
 use crate::store::format::{self, unusable};
@@ -208,7 +208,7 @@ fn examine_absent(dir: &Path, mark: Option<Mark>) -> Result<Findings> {
     }
     let payloads = Payloads::open(dir, false)?;
     let strays: Vec<_> = payloads.sizes().keys().map(|bucket| payloads.path(*bucket)).collect();
-    let reason = "store/ is missing or has been replaced by an empty directory, as after an interrupted copy".to_owned();
+    let reason = STORE_GONE.to_owned();
     let is_lost = mark.is_some() || !strays.is_empty() || !format::is_new(dir);
     let loss = is_lost.then(|| Error::Lost { dir: dir.to_owned(), reason });
     Ok(Findings { loss, strays, ..Findings::default() })

@@ -22,8 +22,8 @@ use crate::encoding::rows::{self, GroupRow};
 use crate::error::{Error, Result};
 use crate::store::db::DB;
 use crate::store::db::Db;
-use crate::store::format;
 use crate::store::read_error::{is_damage, is_file_damage};
+use crate::store::{format, hard_links};
 
 /// Exists from a repair until the next start. The repaired store may be at any earlier group, so no frame is replayed.
 const NO_REPLAY: &str = "no-replay";
@@ -61,7 +61,9 @@ impl Shortfall {
     /// Extends the file with a hole. Reads of the lost batches then fail as corrupt, and their positions are not reused.
     pub(crate) fn fill(&self, payloads: &Payloads) -> Result<()> {
         format::set_marker(payloads.data_dir(), format::GAPS, true)?;
-        let filled = payloads.open_or_create(self.bucket).and_then(|file| {
+        // A copy that shares the file must still find it short.
+        let filled = hard_links::unshare(&payloads.path(self.bucket)).and_then(|()| {
+            let file = payloads.open_or_create(self.bucket)?;
             file.set_len(self.expected)?;
             file.sync_all()
         });
