@@ -150,6 +150,11 @@ def a_console_without_a_login_is_published_only_by_choice() -> None:
         assert of_kind(render({**values, "ingress": {**INGRESS, "allowUnauthenticated": True}}), "Ingress")
 
 
+def a_config_that_the_chart_would_override_is_refused() -> None:
+    assert "remove http_tls" in refusal({"config": "http_tls = false"})
+    assert render({"config": "http_tls = true"})
+
+
 def no_two_brokers_share_a_machine_unless_placement_is_none() -> None:
     required = "requiredDuringSchedulingIgnoredDuringExecution"
     own = {"topologyKey": "rack", "labelSelector": {"matchLabels": {"app": "database"}}}
@@ -171,6 +176,7 @@ for test in (
     a_parent_chart_can_switch_and_alias_it,
     the_ingress_reaches_brokers_that_accept_its_hosts,
     a_console_without_a_login_is_published_only_by_choice,
+    a_config_that_the_chart_would_override_is_refused,
     no_two_brokers_share_a_machine_unless_placement_is_none,
 ):
     test()

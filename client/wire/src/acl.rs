@@ -13,7 +13,7 @@ pub use codes::{
     AclOperation, AclPattern, AclPermission, AclResourceType, Operation, PatternType, Permission,
     ResourceType,
 };
-pub use defect::defect_in_quota_user;
+pub use defect::defect_in_quota;
 pub use slip::{resembles_default, slip_in_name, slip_in_quota};
 
 /// The name of the only cluster resource.

@@ -8,6 +8,9 @@
 {{- if and $security.enabled (ne (eq $security.certificates "cert-manager") (not (empty $security.issuerRef.name))) }}
 {{- fail "security.certificates=cert-manager and security.issuerRef.name need each other" }}
 {{- end }}
+{{- if and $security.enabled (regexMatch `(?m)^\s*["']?http_tls["']?\s*=\s*false` .Values.config) }}
+{{- fail "security.enabled=true serves HTTP over TLS; remove http_tls from config" }}
+{{- end }}
 {{- if and (not $security.enabled) (or (ne $security.certificates "generated") $security.extraHosts $security.superUsers) }}
 {{- fail "the other values of security need security.enabled=true" }}
 {{- end }}

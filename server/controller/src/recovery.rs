@@ -26,6 +26,7 @@ pub use replay::{replay, stored_version};
 
 use super::image::{Broker, Data, Holder, SharedImage};
 use super::machine::MetadataMachine;
+use jangbu_base::config::kafka::DRAINING;
 use jangbu_base::config::voter_count;
 use jangbu_base::protocol::proto::recovery::{Metadata, Survey};
 use jangbu_replication::consensus::StateMachine;
@@ -92,6 +93,7 @@ pub fn plan(surveys: &[Survey]) -> Result<Plan, String> {
         let logs = Logs::of(surveys);
         plan.orphans = logs.groups().filter(|group| data.placement(*group).is_none()).count();
         plan.partitions = placement::place_all(data, &logs, plan.term, now_ms);
+        cancel_drains(data, &plan.survivors);
     });
     plan.metadata = machine.checkpoint();
     Ok(plan)
@@ -152,6 +154,16 @@ fn remove_lost_brokers(data: &mut Data, surveys: &[Survey], plan: &mut Plan) {
         // One that had not registered yet completes its entry when it starts.
         let unregistered = || Broker { id: survey.node, ..Broker::default() };
         data.brokers.entry(survey.node).or_insert_with(unregistered).dead = false;
+    }
+}
+
+/// The brokers that were to take over may be lost, and the survivors are needed for the new replicas.
+fn cancel_drains(data: &mut Data, survivors: &[i32]) {
+    for &id in survivors {
+        let mut configs = data.set_on(Some(id));
+        if configs.remove(DRAINING).is_some() {
+            data.set_broker_configs(Some(id), configs);
+        }
     }
 }
 

@@ -15,6 +15,7 @@ use jangbu_engine::batch::{Header, Marker};
 use uuid::Uuid;
 
 use crate::groups::Reader;
+use crate::groups::share::Parked;
 use crate::runtime::{InternalTopic, StateMachine, batch, partition_of};
 use crate::{groups, schemas, transactions};
 
@@ -128,6 +129,13 @@ impl Positions {
     /// What a share group has parked in a partition.
     pub fn parked(&self, group: &str, partition: (Uuid, i32)) -> Vec<u8> {
         self.0.parked(group, partition)
+    }
+
+    /// The lowest offset of [`Self::parked`] from `log_start` on.
+    pub fn first_parked(&self, group: &str, partition: (Uuid, i32), log_start: i64) -> Option<i64> {
+        let mut parked = Parked::decode(&self.parked(group, partition));
+        parked.keep(log_start..i64::MAX);
+        Parked::first_in(&parked.encode())
     }
 
     /// Who has a position, by the metadata `own`, in a partition that `restored` has under the same name. A topic that was restored

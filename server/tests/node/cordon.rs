@@ -41,7 +41,12 @@ async fn a_cordoned_or_draining_broker_keeps_its_replicas_and_gets_no_others() {
         let [old, new] = ["old", "new"].map(|age| format!("{age}-{name}"));
         assert_eq!(create_on(node, &old, &[1, 2]).await, 0);
         set(&mut client, BROKER, "2", name, value).await;
-        assert_eq!(create(node, topic(&new, 2, -1)).await, (0, 2));
+        let too_many = ResponseError::InvalidReplicationFactor.code();
+        if name == CORDONED {
+            assert_eq!(create(node, topic(&new, 2, -1)).await.0, too_many, "the default stays 3");
+        }
+        let factor = if name == CORDONED { 2 } else { -1 };
+        assert_eq!(create(node, topic(&new, 2, factor)).await, (0, 2));
         let more = CreatePartitionsTopic::default()
             .with_name(TopicName(StrBytes::from_string(new.clone())))
             .with_assignments(None)
@@ -52,7 +57,6 @@ async fn a_cordoned_or_draining_broker_keeps_its_replicas_and_gets_no_others() {
         let partitions = described(node, &new).await;
         assert_eq!(partitions.len(), 6);
         assert!(partitions.iter().all(|it| !it.replica_nodes.contains(&BrokerId(2))), "{name}");
-        let too_many = ResponseError::InvalidReplicationFactor.code();
         assert_eq!(create(node, topic("wide", 1, 3)).await.0, too_many);
         assert_eq!(create_on(node, "chosen", &[1, 2, 3]).await, refused);
         assert_eq!(reassign(node, &new, Some(&[1, 2, 3])).await, refused);
@@ -60,6 +64,20 @@ async fn a_cordoned_or_draining_broker_keeps_its_replicas_and_gets_no_others() {
         assert_eq!(edit(&mut client, BROKER, "2", &[(name, DELETE, "")]).await.0, 0);
     }
     assert_eq!(create(node, topic("wide", 1, 3)).await, (0, 3));
+    stop_all(nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_outage_during_a_drain_gives_no_topic_a_sole_replica() {
+    let plan = Plan::new();
+    let mut nodes = plan.start_all([1, 2, 3]).await;
+    tells(&nodes[0], &[1, 2, 3]).await;
+    set(&mut Client::connect(&nodes[1]).await, BROKER, "2", "jangbu.draining", "true").await;
+    stop_all(nodes.split_off(2)).await;
+    tells(&nodes[0], &[1, 2]).await;
+    catch_up(&nodes[0]).await;
+    let refused = ResponseError::InvalidReplicationFactor.code();
+    assert_eq!(create(&nodes[0], topic("t", 1, -1)).await.0, refused);
     stop_all(nodes).await;
 }
 

@@ -105,6 +105,8 @@ async fn a_share_group_continues_at_its_first_unfinished_record_and_keeps_its_pa
     assert_eq!(worker(&nodes, "b").await.take(1).await, [(1, 1)]);
     let offsets = admin(&nodes[0]).await.share_offsets("g").await.unwrap();
     assert_eq!(offsets.values().map(|it| it.parked).sum::<u64>(), 1);
+    let listed = admin(&nodes[0]).await.restore_point_positions("t", Some(time_ms), None).await;
+    assert_eq!(listed.unwrap().queues["g"][&0], 0, "an offset alone must repeat the parked record");
     stop_all(nodes).await;
 }
 

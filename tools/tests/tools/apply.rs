@@ -332,10 +332,12 @@ fn useless_acls_and_node_settings_get_a_warning_and_deletion_can_be_disabled() {
         assert!(warns(principal, topic), "{principal:?} {topic:?}");
     }
     let grant = json!({"principal": "User:*", "topic": "t", "operations": ["read"]});
-    let denial =
-        json!({"principal": "user:a", "topic": "t", "operations": ["read"], "permission": "deny"});
-    site.write("file", &json!({"acls": [grant, denial]}).to_string());
-    assert!(!site.run_as("admin", "apply file").status.success());
+    for name in ["user:a", "User:bob,eve"] {
+        let denial =
+            json!({"principal": name, "topic": "t", "operations": ["read"], "permission": "deny"});
+        site.write("file", &json!({"acls": [grant, denial]}).to_string());
+        assert!(!site.run_as("admin", "apply file").status.success(), "{name}");
+    }
     assert_eq!(site.ok("acl list --topic t --pattern literal"), "");
     let exported = site.ok("cluster export --skip schemas");
     for name in ["allow.everyone.if.no.acl", "connections.max.idle.ms", "delete.topic.enable"] {

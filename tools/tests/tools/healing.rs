@@ -134,7 +134,7 @@ fn a_broker_that_drains_gets_nothing_and_leads_nothing_until_it_is_cancelled() {
     // A dead one is removed with all it has: that is rebuilt first.
     cluster.kill(1);
     until("it counts as dead", || (status(&cluster)?["dead"] == json!([2])).then_some(()));
-    cluster.ok(&["cluster", "remove", "2"]);
+    assert!(cluster.ok(&["cluster", "remove", "2"]).contains("keep its data directory"));
     let status = settled(&cluster);
     assert!(status["brokers"].as_array().unwrap().iter().all(|broker| broker["id"] != 2));
     rows::check(&cluster.ok(&READ), ROWS);

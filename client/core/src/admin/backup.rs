@@ -46,7 +46,7 @@ pub struct PointPositions {
     pub point: RestorePoint,
     /// By consumer group and partition, the committed offset.
     pub groups: BTreeMap<String, BTreeMap<i32, i64>>,
-    /// By share group and partition, the first offset that was not finished.
+    /// By share group and partition, the first offset that was parked or not finished.
     pub queues: BTreeMap<String, BTreeMap<i32, i64>>,
     /// What the point lacks of `__consumer_offsets`, described. Some positions may then be older than the point.
     pub gaps: Option<String>,

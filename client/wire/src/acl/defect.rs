@@ -1,4 +1,4 @@
-//! Finds what keeps an ACL, or the user of a quota, from ever matching.
+//! Finds what keeps an ACL, or a quota, from ever matching.
 //!
 //! Only new rules are checked. One that is stored, copied by a link or restored is kept as it is.
 
@@ -48,13 +48,15 @@ fn defect_in_principal(principal: &str) -> Option<String> {
     Some(format!("principal {principal:?} matches no client: {reason}"))
 }
 
-/// Why a quota of this user applies to nobody, and the remedy.
-pub fn defect_in_quota_user(name: &str) -> Option<String> {
-    let reason = match name {
-        WILDCARD => "quotas have no wildcard; use the default user",
-        _ => defect_in_name(name)?,
+/// Why a quota of the user or client id `name` applies to nobody, and the remedy. Brokers check an IP address themselves.
+pub fn defect_in_quota(kind: &str, name: &str) -> Option<String> {
+    let reason = match (kind, name) {
+        ("user", WILDCARD) => "quotas have no wildcard; use the default user",
+        ("client-id", WILDCARD) => "quotas have no wildcard; use the default client-id",
+        ("user", _) => defect_in_name(name)?,
+        _ => return None,
     };
-    Some(format!("user {name:?} matches no client: {reason}"))
+    Some(format!("{kind} {name:?} matches no client: {reason}"))
 }
 
 /// Why the name of a user or group, without its type, is nobody's.
@@ -122,7 +124,7 @@ mod tests {
     #[test]
     fn the_user_of_a_quota_is_a_bare_name() {
         let users = ["alice", "CN=a,O=b", "User:alice", "user:alice", "alice ", "*"];
-        let is_valid = users.map(|name| defect_in_quota_user(name).is_none());
+        let is_valid = users.map(|name| defect_in_quota("user", name).is_none());
         assert_eq!(is_valid, [true, true, false, false, false, false]);
     }
 

@@ -1,11 +1,27 @@
-//! Finds names in ACLs and quotas that are valid but unlikely to match what was meant. They get a warning.
+//! Finds names in ACLs and quotas that are valid but unlikely to match what was meant. They get a warning, except
+//! in a new Deny, which the tools and the HTTP API refuse.
 //!
 //! Not here: what can never match, and is refused (`defect.rs`).
 
-use super::{Acl, PatternType, ResourceType, WILDCARD};
+use super::{Acl, PatternType, Permission, ResourceType, WILDCARD};
 use crate::topic;
 
 impl Acl {
+    /// Why the tools and the HTTP API do not create this ACL: it has a defect, or it is a Deny with a slip.
+    ///
+    /// Such names are legal, so Kafka's admin API still accepts the latter.
+    pub fn refusal(&self) -> Option<String> {
+        self.defect().or_else(|| {
+            let slip = self.slips().into_iter().next()?;
+            (self.permission == Permission::Deny).then(|| {
+                format!(
+                    "this Deny is unlikely to match: {slip}; if that is the exact name, add the \
+                     Deny with kafka-acls"
+                )
+            })
+        })
+    }
+
     /// A warning for each part that is unlikely to match what was meant.
     pub fn slips(&self) -> Vec<String> {
         let principal = &self.principal;

@@ -32,6 +32,7 @@ const POSITIONS_MAX: usize = 50_000;
 pub(super) type ByGroup = BTreeMap<(String, bool), BTreeMap<i32, Resumed>>;
 
 /// The positions of the groups that the caller may describe, in the point that the same request would restore.
+/// The caller can set only offsets, so a queue's position is at its first parked record.
 #[boxed]
 pub(crate) async fn positions(
     broker: &Broker,
@@ -46,7 +47,17 @@ pub(crate) async fn positions(
     let groups = Groups::load(store, found.last).await.map_err(store_failed)?;
     let (id, mut positions) = (Uuid::from_slice(&found.topic.id).unwrap_or_default(), Vec::new());
     for shard in groups.shards() {
-        let all = within(&groups.replay(shard).await.map_err(store_failed)?, (&groups, id));
+        let replayed = groups.replay(shard).await.map_err(store_failed)?;
+        let mut all = within(&replayed, (&groups, id));
+        for one in all.iter_mut().filter(|one| one.is_queue) {
+            let chain = groups.catalog.chain(Key { topic_id: id, partition: one.partition });
+            let parked = replayed.first_parked(
+                &one.group,
+                (id, one.partition),
+                chain.map_or(0, |it| it.start),
+            );
+            one.offset = parked.map_or(one.offset, |first| first.min(one.offset));
+        }
         let is_visible =
             |one: &Position| access.check(Operation::Describe, Resource::Group(&one.group)).is_ok();
         positions.extend(all.into_iter().filter(is_visible));

@@ -1,7 +1,7 @@
 //! Replication factors: what the default resolves to, and the warning for two replicas.
 //!
-//! Invariant: a default factor depends on the size of the cluster, not on which brokers are up at the moment. The
-//! exception is a cluster of two, where two replicas could not elect a leader while one broker is down.
+//! Invariant: a default factor depends on the size of the cluster, not on which brokers are up or cordoned at the
+//! moment. The exception is a cluster of two, where two replicas could not elect a leader while one broker is down.
 //!
 //! Not here: choosing the brokers (`server/controller/src/placement.rs`), raising the factor of `__consumer_offsets`
 //! (`server/controller/src/top_up.rs`).
@@ -48,21 +48,21 @@ pub fn configured(config: &Config) -> usize {
 }
 
 /// The factor of a topic that is created without one: as configured, capped at the number of registered brokers that are
-/// neither draining nor cordoned. Brokers that are down count.
+/// not draining. Brokers that are down count. So do cordoned ones, for which the creation is refused, as in Kafka.
 ///
 /// # Errors
 /// INVALID_REPLICATION_FACTOR while the factor would be capped only because brokers have not registered yet.
 pub fn resolve_default(broker: &Broker) -> Result<usize, Refusal> {
     let wanted = configured(&broker.config);
     check_registered(broker, wanted)?;
-    let brokers = staying_brokers(broker);
-    let live = broker.live_brokers();
-    let live = live.iter().filter(|it| !broker.controller.image().is_closed(it)).count();
-    Ok(wanted.clamp(1, if brokers <= 2 { live } else { brokers }.max(1)))
+    let live = broker.live_brokers().iter().filter(|it| !it.draining).count();
+    let image = broker.controller.image();
+    let staying = image.brokers.values().filter(|it| !it.draining).count();
+    Ok(wanted.clamp(1, if image.brokers.len() <= 2 { live } else { staying }.max(1)))
 }
 
-/// The number of brokers that take new replicas, dead or alive.
-pub fn staying_brokers(broker: &Broker) -> usize {
+/// The number of brokers that take new replicas, dead or alive. It caps only the internal topics, which get more replicas later.
+pub fn open_brokers(broker: &Broker) -> usize {
     let image = broker.controller.image();
     image.brokers.values().filter(|it| !image.is_closed(it)).count()
 }

@@ -102,6 +102,21 @@ fn a_survivor_that_is_known_to_be_corrupt_does_not_rule_out_loss() {
 }
 
 #[test]
+fn a_survivor_stops_draining_and_keeps_its_other_configs() {
+    let mut survey = survey(1, &[on(1, &[1, 2, 3])], &[log(1, 2, 5)]);
+    let ((image, mut machine), stored) = (machine(), survey.metadata.as_mut().unwrap());
+    machine.restore(&stored.state, Offset(0)).unwrap();
+    let configs = [(DRAINING, "true"), ("log.retention.ms", "5")];
+    let configs = configs.map(|(name, value)| (name.to_owned(), value.to_owned()));
+    image.update(|data| data.set_broker_configs(Some(1), configs.clone().into()));
+    stored.state = machine.checkpoint().into();
+    let image = image_of(&plan(&[survey]).unwrap());
+    let data = image.read();
+    assert!(!data.brokers[&1].draining);
+    assert_eq!(data.broker_configs[&Some(1)], BTreeMap::from([configs[1].clone()]));
+}
+
+#[test]
 fn an_observer_supplies_the_newest_metadata_and_no_id_is_reused() {
     let newer = Some(metadata(12, &[on(1, &[4]), on(2, &[4])]));
     let observer = Survey { metadata: newer, ..survey(4, &[], &[]) };

@@ -74,12 +74,12 @@ impl InternalTopic {
         broker.topic(name).ok_or(Error::NoTopic)
     }
 
-    /// The partition count and replication factor: as configured, with no more replicas than brokers that are not
-    /// draining, dead or alive. `None` while brokers of a new cluster have yet to register.
+    /// The partition count and replication factor: as configured, with no more replicas than brokers that take
+    /// new ones, dead or alive. `None` while brokers of a new cluster have yet to register.
     fn possible_shape(&self, broker: &Broker) -> Option<(usize, usize)> {
         let (partitions, wanted) = (self.shape)(broker.controller.image().own_configs());
         topics::factor::check_registered(broker, wanted).ok()?;
-        Some((partitions, wanted.min(topics::factor::staying_brokers(broker).max(1))))
+        Some((partitions, wanted.min(topics::factor::open_brokers(broker).max(1))))
     }
 }
 

@@ -184,23 +184,35 @@ async fn open(
 }
 
 /// Log out
+///
+/// Without a quorum, the response is 503: the session has ended on the reachable nodes, but may return if they all restart first.
 #[utoipa::path(delete, path = "/session", tag = "session",
     responses((status = 204, description = "The session has ended, if there was one")))]
 async fn log_out(
     State(shared): State<Shared>,
     ConnectInfo(Source(connection)): ConnectInfo<Source>,
     headers: HeaderMap,
-) -> Result<(StatusCode, HeaderMap), ApiError> {
+) -> Result<(HeaderMap, Result<StatusCode, ApiError>), ApiError> {
     let broker = shared.status.broker().ok_or_else(|| starting(&shared.status))?;
+    let mut outcome = Ok(StatusCode::NO_CONTENT);
     if let Some(logout) = logout_of(&shared.status, &headers).await? {
-        let caller = Caller { principal: Principal::user(&logout.user), host: connection.host() };
-        broker.security.audit.changed(&caller, "close_session", &logout.user, "");
-        record(&shared.status, vec![logout]).await?;
+        // A pending logout has lost its user, and was audited when it was made.
+        if !logout.user.is_empty() {
+            let (principal, host) = (Principal::user(&logout.user), connection.host());
+            let caller = Caller { principal, host };
+            broker.security.audit.changed(&caller, "close_session", &logout.user, "");
+        }
+        if !record(&shared.status, vec![logout]).await? {
+            outcome = Err(ApiError::unavailable(
+                "the session has ended on the reachable brokers, but that cannot be stored without a quorum; it is lost if they restart before the quorum returns",
+            ));
+        }
     }
-    Ok((StatusCode::NO_CONTENT, cookie::write(broker, &headers, None)))
+    // The browser forgets the session in either case.
+    Ok((cookie::write(broker, &headers, None), outcome))
 }
 
-/// The record that closes the request's session, if that is open.
+/// The record that closes the request's session, unless the metadata has it.
 async fn logout_of(
     status: &Status,
     headers: &HeaderMap,
@@ -208,16 +220,12 @@ async fn logout_of(
     let broker = status.broker().ok_or_else(|| starting(status))?;
     let Some(id) = cookie::read(broker, headers) else { return Ok(None) };
     let session = status.services().sessions.look_up(broker, id).await?;
-    Ok(session.filter(|it| !it.closed).map(|it| proto::Session {
-        closed: true,
-        groups: None,
-        ..it
-    }))
+    Ok(session.map(store::tombstone).filter(|it| !broker.controller.image().sessions.covers(it)))
 }
 
-async fn record(status: &Status, sessions: Vec<proto::Session>) -> Result<(), ApiError> {
+/// Returns whether the metadata has them.
+async fn record(status: &Status, sessions: Vec<proto::Session>) -> Result<bool, ApiError> {
     let broker = status.broker().ok_or_else(|| starting(status))?;
     let coordinators = status.coordinators().ok_or_else(|| starting(status))?;
-    publish(&Context::anonymous(broker, &coordinators, status.services()), sessions).await;
-    Ok(())
+    Ok(publish(&Context::anonymous(broker, &coordinators, status.services()), sessions).await)
 }

@@ -87,7 +87,8 @@ impl Runner {
         warnings.extend(self.promotion_warnings(request, &unchecked));
         if is_dry {
             let wait = |it| {
-                finding(Cause::Lagging, "", &format!("the promotion would wait: {it}"), "wait")
+                let remedy = "no action is needed: the promotion waits for this until its timeout";
+                finding(Cause::Lagging, "", &format!("the promotion would wait: {it}"), remedy)
             };
             status.findings.extend(lag.map(wait));
             let (findings, links) = (status.findings.clone(), vec![status]);
@@ -131,9 +132,9 @@ impl Runner {
         earlier.retain(|it| is_failed_over(it) && !is_reversal(request));
         let earlier =
             earlier.iter().map(|it| (it, "was failed over earlier, and may lack records"));
-        let unchecked = unchecked
-            .iter()
-            .map(|it| (it, "is excluded or failed, so it is made writable unchecked"));
+        let unchecked = unchecked.iter().map(|it| {
+            (it, "is excluded or failed, so it becomes writable although it may lack records")
+        });
         let named = earlier.take(NAMED_MAX).chain(unchecked);
         let texts = named.map(|(topic, text)| format!("topic {} {text}", topic.name));
         texts.chain(self.retention_warnings(&request.topics)).collect()

@@ -114,6 +114,8 @@ impl Runner {
                 _ => {}
             }
         }
+        // Before the upgrade is final, no waiver could let a running link copy a withheld grant.
+        let guards_own = self.is_upgraded() || self.is_draft();
         let image = self.broker().controller.image();
         let link = image.links.get(&self.link.name).filter(|it| it.id == self.link.id);
         let is_new = |name: &&String| {
@@ -123,6 +125,13 @@ impl Runner {
         };
         let others = image.running_links().filter(|(name, _)| *name != self.link.name);
         let groups = link.iter().flat_map(|it| &it.groups).filter(|(_, it)| is_locked(it.state()));
+        let is_own = |topic: &&Arc<Topic>| {
+            guards_own
+                && !topic.is_mirror()
+                && topic.mirror.as_ref().is_none_or(|it| it.tail.is_none())
+                && !is_internal(&topic.name)
+                && !promoted.contains(&topic.name)
+        };
         Sides {
             spec: &self.link.spec,
             source,
@@ -131,6 +140,7 @@ impl Runner {
             of_others: others.flat_map(|(_, link)| owned_acls(link)).collect(),
             released,
             mirrors: names(true).chain(listed.filter(is_new).cloned()).collect(),
+            own_topics: image.topics().filter(is_own).map(|it| it.name.clone()).collect(),
             promoted,
             mirrored_groups: groups.map(|(name, _)| name.clone()).collect(),
             administrators: administrators(self.broker(), &image, &[]),

@@ -104,7 +104,7 @@ impl<'a> Linker<'a> {
     pub(super) fn finish(mut self, source: &Source) -> Result<Linked, String> {
         let set_aside = self.add(ROOT, source)?;
         let file = self.pool.get_file_by_name(ROOT).ok_or("the file was not linked")?;
-        if self.is_descriptor {
+        if self.is_descriptor || has_group_as_map(&self.pool) {
             check_options(&file)?;
         }
         Ok(Linked { file, files: self.files, set_aside })
@@ -183,6 +183,12 @@ impl<'a> Linker<'a> {
         self.files.push(bytes);
         Ok(())
     }
+}
+
+/// Whether a repeated group is a map entry. Other text is spared [`check_options`], which refuses some that is valid.
+fn has_group_as_map(pool: &DescriptorPool) -> bool {
+    pool.all_extensions().any(|field| field.is_group() && field.is_map())
+        || pool.all_messages().any(|it| it.fields().any(|field| field.is_group() && field.is_map()))
 }
 
 /// `prost-reflect` encodes some custom options wrongly, such as a group that is a map entry, and panics when it reads them.

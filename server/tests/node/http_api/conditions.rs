@@ -160,12 +160,18 @@ async fn users_quotas_and_acls_are_changed_only_as_seen_and_warn_of_unlikely_nam
     assert!(warning.contains("literally") && !warning.contains("--"), "{warning}");
     http.json("PATCH", quotas, &listed).await.expect(204);
 
-    for (principal, warns) in [("User:*", false), ("User:a,b", true), ("User:rita", false)] {
-        let acl = json!({
+    let acl = |principal: &str, permission: &str| {
+        json!({
             "principal": principal, "host": "*", "resource_type": "topic", "resource_name": "t",
-            "pattern": "literal", "operation": "read", "permission": "deny",
-        });
-        let stored = http.post("/api/v1/acls", &acl).await.expect(201);
+            "pattern": "literal", "operation": "read", "permission": permission,
+        })
+    };
+    for unlikely in ["User:a,b", "User:intern*", "User:CN=a, O=b"] {
+        http.post("/api/v1/acls", &acl(unlikely, "deny")).await.expect(400);
+    }
+    for (principal, warns) in [("User:*", false), ("User:a,b", true), ("User:rita", false)] {
+        let permission = if warns { "allow" } else { "deny" };
+        let stored = http.post("/api/v1/acls", &acl(principal, permission)).await.expect(201);
         assert_eq!(stored["warnings"].is_array(), warns, "{stored}");
     }
     assert_eq!(http.get("/api/v1/acls?applies_to=User:rita").await.expect(200)["total"], 2);

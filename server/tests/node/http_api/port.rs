@@ -68,7 +68,10 @@ async fn every_failure_of_the_api_has_the_same_format() {
     assert_eq!(http.get("/v3/clusters").await.expect(404)["error_code"], 404);
     let zipped = typed.header("content-encoding", "gzip");
     zipped.send("POST", "/api/v1/topics/t/records", b"{}").await.expect(415);
-    assert!(http.get("/api/v1/openapi.json").await.expect(200)["paths"][TOPICS].is_object());
+    let document = http.get("/api/v1/openapi.json").await.expect(200);
+    assert!(document["paths"][TOPICS].is_object());
+    let changes = &document["components"]["schemas"]["ConfigChanges"]["properties"];
+    assert!(changes["expected_overrides"].is_object() && changes["expected_topic_id"].is_object());
     node.shutdown().await;
 }
 

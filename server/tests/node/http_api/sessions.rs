@@ -57,7 +57,9 @@ async fn logins_and_logouts_reach_every_node_also_if_there_was_no_quorum() {
     stop_all(nodes.split_off(1)).await;
     everywhere(&nodes, &cookies[0], 200).await;
     let (late, logout) = tokio::join!(cookie_of(&first, "root"), root.delete(SESSION));
-    logout.expect(204);
+    logout.expect(503);
+    assert!(logout.header("set-cookie").is_some(), "the browser forgets the session");
+    root.delete(SESSION).await.expect(503);
     everywhere(&nodes, &late, 200).await;
     everywhere(&nodes, &cookies[0], 401).await;
 
@@ -66,6 +68,10 @@ async fn logins_and_logouts_reach_every_node_also_if_there_was_no_quorum() {
     nodes.extend([second.unwrap(), third.unwrap()]);
     everywhere(&nodes, &late, 200).await;
     everywhere(&nodes, &cookies[0], 401).await;
+    until("the logout is stored", async || {
+        (root.delete(SESSION).await.status == 204).then_some(())
+    })
+    .await;
     stop_all(nodes).await;
 }
 

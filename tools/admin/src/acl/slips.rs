@@ -1,6 +1,7 @@
 //! Finds typing mistakes in ACLs and quotas.
 //!
-//! A *defect* keeps a rule from ever matching. A *slip* is valid but unlikely, and gets a warning. [`jangbu_wire::acl`] defines both.
+//! A *defect* keeps a rule from ever matching. A *slip* is valid but unlikely, and gets a warning unless it is in a Deny.
+//! [`jangbu_wire::acl`] defines both.
 
 use jangbu_client::{Acl, QuotaEntity};
 use jangbu_wire::acl::{self as wire, Codes};
@@ -22,14 +23,14 @@ pub fn parse(acl: &Acl) -> Result<wire::Acl, String> {
     })
 }
 
-/// Why `acl` is invalid or matches no request.
+/// Why `acl` is invalid, matches no request, or is a Deny that is unlikely to match.
 pub fn defect_in(acl: &Acl) -> Option<String> {
-    parse(acl).map_or_else(Some, |acl| acl.defect())
+    parse(acl).map_or_else(Some, |acl| acl.refusal())
 }
 
 /// Why a quota of `entity` applies to nobody. Brokers check an IP address themselves.
 pub fn defect_in_entity(entity: &QuotaEntity) -> Option<String> {
-    wire::defect_in_quota_user(entity.0.get("user")?.as_deref()?)
+    entity.0.iter().find_map(|(kind, name)| wire::defect_in_quota(kind, name.as_deref()?))
 }
 
 /// A warning for each part of a valid `acl` that is unlikely to match what was meant.

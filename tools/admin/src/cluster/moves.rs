@@ -410,13 +410,21 @@ pub(super) async fn remove(args: &BrokerArgs, json: bool) -> anyhow::Result<()> 
             }
         }
     }
+    let may_have_conflicts = client.is_jangbu().await?;
     match client.remove_broker(BrokerId(id)).await {
         Err(error) if error.code() == Some(ErrorCode::BrokerIdNotRegistered) => {
             bail!(unknown_broker(BrokerId(id)))
         }
         done => done?,
     }
-    let text = format!("removed broker {id} from the cluster{rebuilt}");
+    // A stopped broker cannot report its conflicts.
+    let keep = match may_have_conflicts {
+        true => {
+            "; keep its data directory if conflicts/ has files, which may be the only copy of their records"
+        }
+        false => "",
+    };
+    let text = format!("removed broker {id} from the cluster{rebuilt}{keep}");
     output::say(json, &text, json!({ "removed": 1 }))
 }
 

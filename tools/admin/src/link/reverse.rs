@@ -11,6 +11,7 @@ use jangbu_client::{Client, Config, Error, Position, TopicPartition, links};
 use jangbu_connection::{clusters, connect};
 use jangbu_terminal::explain::{BadInput, NotFound};
 use jangbu_terminal::output::{self, counted, say};
+use jangbu_terminal::stop;
 use jangbu_wire::protobuf::links::request::Action;
 use jangbu_wire::protobuf::links::{Handover, Request, Spec, State, Status};
 use serde_json::json;
@@ -20,6 +21,16 @@ use super::{only, repeat, request, send, send_to, show};
 const FORMER: &str = "the former source reports: ";
 
 pub(super) async fn run(args: &ReverseArgs, json: bool) -> anyhow::Result<()> {
+    tokio::select! {
+        biased;
+        () = stop::asked() => bail!(
+            "interrupted; this cluster may be writable while the former source does not mirror it, so run the command again"
+        ),
+        done = Box::pin(reverse(args, json)) => done,
+    }
+}
+
+async fn reverse(args: &ReverseArgs, json: bool) -> anyhow::Result<()> {
     let (name, patience) = (&args.link.name, Duration::from_millis(args.timeout));
     check_waivers(&args.waive).map_err(BadInput)?;
     let own = connect(&args.link.brokers).await?;

@@ -161,7 +161,8 @@ fn a_failed_mirror_refuses_the_promotion_unless_it_is_excluded_or_waived() {
     old.ok("topic delete gone");
     new.lists("failed-mirror:gone");
     assert_eq!(names(&new.obstacles("link promote old")), ["failed-mirror:gone"]);
-    new.ok("link promote old --waive failed-mirror:gone");
+    let said = new.put("link promote old --waive failed-mirror:gone", "");
+    assert_eq!(said.matches("although it may lack records").count(), 2, "{said}");
     for topic in failed {
         new.put(&format!("produce {topic}"), "b\n");
         assert_eq!(new.read(topic), "a\nb\n");

@@ -237,3 +237,40 @@ fn records_that_are_set_aside_get_no_new_readers() {
     }
     assert_eq!(acls.matches(".diverged-1").count(), 5, "{acls}");
 }
+
+#[test]
+fn a_grant_that_would_open_an_own_topic_is_not_copied() {
+    let (old, new) = (Side::start(&AUTHORIZE), Side::start(&AUTHORIZE));
+    let allow = |user: &str| {
+        old.ok(&format!("acl add --allow-principal {user} --operation read --topic *"));
+    };
+    old.ok("topic create salaries");
+    new.ok("topic create own");
+    allow("payroll");
+    assert_eq!(names(&new.obstacles(&old.link(""))), ["local-grant:User:payroll"]);
+    new.ok(&old.link("--waive local-grant:User:payroll"));
+    allows(&new, &["payroll"]);
+
+    allow("intern");
+    new.meets("link promote old", "local-grant:User:intern");
+    allows(&new, &["payroll"]);
+    new.ok("acl add --deny-principal intern --operation read --topic own");
+    until("the grant is copied", || {
+        (new.ok("acl list").matches("intern").count() == 2).then_some(())
+    });
+    new.ok("link promote old");
+}
+
+#[test]
+fn a_wildcard_denial_after_a_partial_promotion_refuses_the_next() {
+    let (old, new) = (Side::start(&AUTHORIZE), Side::start(&AUTHORIZE));
+    let deny = "acl add --deny-principal intern --operation read --topic *";
+    old.ok("topic create moved");
+    old.ok("topic create salaries");
+    new.link_to(&old);
+    new.ok("link promote old --topic moved");
+    old.ok(deny);
+    new.meets("link promote old", "missing-acl:User:intern");
+    new.ok(deny);
+    new.ok("link promote old");
+}

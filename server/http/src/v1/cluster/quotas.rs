@@ -21,7 +21,7 @@ use crate::v1::typed::QuotaLimit;
 use jangbu_base::resources::quotas::{Entity, Kind, Name};
 use jangbu_base::security::acl::{Operation, Resource};
 use jangbu_broker::client_quotas::{self, CLIENT, IP, USER};
-use jangbu_wire::acl::{defect_in_quota_user, slip_in_quota};
+use jangbu_wire::acl::{defect_in_quota, slip_in_quota};
 
 /// Names by entity type.
 type Names = BTreeMap<String, Option<String>>;
@@ -119,7 +119,7 @@ pub(super) async fn alter_quotas(
 }
 
 fn defect(entity: &Names) -> Option<String> {
-    defect_in_quota_user(entity.get(USER)?.as_deref()?)
+    entity.iter().find_map(|(kind, name)| defect_in_quota(kind, name.as_deref()?))
 }
 
 /// Other clients may have stored a quota with a defect.

@@ -31,7 +31,8 @@ pub(super) struct NewRecords {
     accept_loss: bool,
 }
 
-/// A record. An absent or null value is a tombstone.
+/// A record. An absent or null value is a tombstone, which reaches one partition, as in Kafka. To delete a key from all, use
+/// `DELETE /api/v1/topics/{topic}/key`.
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, expecting = "a record, with key and value")]
 pub(super) struct NewRecord {

@@ -182,7 +182,8 @@ async fn list_acls(
 
 /// Create an ACL.
 ///
-/// Creating one that exists changes nothing. A new one that can match nobody is refused. Needs Alter on the cluster.
+/// Creating one that exists changes nothing. A new one that can match nobody is refused, and so is a Deny whose name looks like a
+/// list or a pattern. Needs Alter on the cluster.
 #[utoipa::path(
     post,
     path = "/acls",
@@ -198,7 +199,7 @@ async fn create_acl(
     admit(&context, Operation::Alter)?;
     let acl = body.parse()?;
     let is_stored = context.broker.controller.image().acls.contains(&acl);
-    if let Some(defect) = acl.defect().filter(|_| !is_stored) {
+    if let Some(defect) = acl.refusal().filter(|_| !is_stored) {
         return Err(ApiError::invalid(defect));
     }
     acls::create(&context.broker, &context.access, &[&acl]).await?;

@@ -46,7 +46,7 @@ impl Grant {
     }
 
     fn is_valid_at(&self, now_ms: u64) -> bool {
-        self.opened_ms <= now_ms.saturating_add(SKEW_MS_MAX)
+        !is_premature(self.opened_ms, now_ms)
             && self.expires_ms.is_none_or(|expiry| now_ms < expiry)
     }
 
@@ -72,6 +72,11 @@ impl Grant {
         }
         Err(Kind::Unauthenticated.error("the user was deleted or has a new password; log in again"))
     }
+}
+
+/// Whether a session was opened by a clock that was far ahead of this one.
+pub(super) fn is_premature(opened_ms: u64, now_ms: u64) -> bool {
+    opened_ms > now_ms.saturating_add(SKEW_MS_MAX)
 }
 
 pub(super) fn unix_ms(time: SystemTime) -> u64 {

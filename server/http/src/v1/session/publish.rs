@@ -19,14 +19,16 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// Sessions in one command, which is applied under the metadata lock.
 const BATCH_MAX: usize = 64;
 
-/// Makes `sessions` take effect here and on every reachable node.
-pub(super) async fn publish(context: &Context, sessions: Vec<Session>) {
+/// Makes `sessions` take effect here and on every reachable node. Returns whether the metadata has them.
+pub(super) async fn publish(context: &Context, sessions: Vec<Session>) -> bool {
     context.services.sessions.hold(&sessions);
     let sessions = Sessions { sessions };
     let storing = context.broker.controller.merge_sessions(sessions.clone());
-    if !matches!(tokio::time::timeout(QUORUM_TIMEOUT, storing).await, Ok(Ok(()))) {
+    let is_stored = matches!(tokio::time::timeout(QUORUM_TIMEOUT, storing).await, Ok(Ok(())));
+    if !is_stored {
         hand_over(context, &sessions).await;
     }
+    is_stored
 }
 
 async fn hand_over(context: &Context, sessions: &Sessions) {

@@ -1,7 +1,7 @@
 //! Opens, resumes and closes sessions, which are stored in the cluster metadata.
 //!
-//! A login or logout is *pending* in this node's memory until the metadata has it (`publish.rs`), so both work without a
-//! quorum.
+//! A login or logout is *pending* in this node's memory until the metadata has it (`publish.rs`), so both take effect
+//! without a quorum.
 //!
 //! Invariants:
 //! - A session is valid only if neither the metadata nor a pending logout closes it.
@@ -18,7 +18,7 @@ use jangbu_panics::sync::Mutex;
 use sha2::{Digest, Sha256};
 use tokio::sync::Notify;
 
-use super::grant::{Grant, ended, unix_ms};
+use super::grant::{Grant, ended, is_premature, unix_ms};
 use crate::v1::context::catch_up;
 use crate::v1::error::{ApiError, Kind};
 use jangbu_base::protocol::proto::metadata::Session;
@@ -82,6 +82,11 @@ fn digest(id: &str) -> Vec<u8> {
     Sha256::digest(id).into_iter().chain(id.ends_with(WITH_GROUPS).then_some(1)).collect()
 }
 
+/// The record that closes a session.
+pub(super) fn tombstone(session: Session) -> Session {
+    Session { closed: true, groups: None, ..session }
+}
+
 /// The principal as its login yielded it.
 fn principal(session: &Session) -> Principal {
     match session.credentials {
@@ -107,6 +112,7 @@ impl Sessions {
         id: &str,
     ) -> Result<(Principal, Grant), ApiError> {
         let session = self.look_up(broker, id).await?.ok_or_else(ended)?;
+        self.close_if_premature(&session, unix_ms(SystemTime::now()));
         let is_stale = has_stale_groups(&broker.security.rules, &session);
         let (principal, grant) = (principal(&session), Grant::by_session(session));
         grant.check(broker, self, &principal)?;
@@ -116,6 +122,13 @@ impl Sessions {
             ));
         }
         Ok((principal, grant))
+    }
+
+    /// A session from a clock that was ahead would become valid again at that time.
+    fn close_if_premature(&self, session: &Session, now_ms: u64) {
+        if !session.closed && is_premature(session.opened_ms, now_ms) {
+            self.hold(&[tombstone(session.clone())]);
+        }
     }
 
     /// The session or its tombstone, including what other nodes have just acknowledged.
@@ -183,6 +196,17 @@ mod tests {
                 (principal(&session).groups(), &session.digest),
                 (groups.as_ref(), &digest(&id))
             );
+        }
+    }
+
+    #[test]
+    fn a_session_from_a_clock_that_was_ahead_is_closed_for_good() {
+        let login = Principal::user("a");
+        let (session, _) = create(&Rules::default(), &login, Grant::default()).unwrap();
+        for (ahead_ms, closed) in [(60_000, None), (3_600_000, Some(true))] {
+            let sessions = Sessions::default();
+            sessions.close_if_premature(&session, session.opened_ms - ahead_ms);
+            assert_eq!(sessions.pending.lock().get(&session.digest).map(|it| it.closed), closed);
         }
     }
 

@@ -6,6 +6,7 @@
 //! - A denial arrives before the grants that it limits, and stays while one of them stays that was handed over.
 //! - An ACL that the applications of promoted topics need belongs to this cluster. The link neither deletes it nor creates it again.
 //! - A grant on a mirror is the source's or an administrator's, or else it is listed.
+//! - A new copy of a grant opens none of this cluster's own topics, or else it is listed.
 //! - The denial with which an operator stops the source's producers is listed, and not copied.
 
 #[cfg(test)]
@@ -34,6 +35,8 @@ pub(super) struct Sides<'a> {
     pub(super) released: BTreeSet<Acl>,
     pub(super) mirrors: BTreeSet<String>,
     pub(super) promoted: BTreeSet<String>,
+    /// Those of this cluster that no link writes, other than the promoted ones.
+    pub(super) own_topics: BTreeSet<String>,
     pub(super) mirrored_groups: BTreeSet<String>,
     pub(super) administrators: BTreeSet<String>,
     pub(super) waivers: Vec<String>,
@@ -96,6 +99,13 @@ fn stops_producers(acl: &Acl) -> bool {
     denies_writes(acl) && acl.principal == "User:*" && acl.host == "*"
 }
 
+/// Whether `rule` applies to every client and operation of `grant`.
+fn decides(rule: &Acl, grant: &Acl) -> bool {
+    (rule.principal == grant.principal || rule.principal == "User:*")
+        && (rule.host == grant.host || rule.host == "*")
+        && rule.operation.covers(rule.permission, grant.operation)
+}
+
 /// Those of `topics` that an ACL is for.
 fn covered<'a>(acl: &'a Acl, topics: &'a BTreeSet<String>) -> impl Iterator<Item = &'a String> {
     let following = topics.range::<str, _>((Bound::Included(stem(acl)), Bound::Unbounded));
@@ -129,10 +139,13 @@ fn is_selected(spec: &Spec, mirrors: &BTreeSet<String>, acl: &Acl) -> bool {
 impl Sides<'_> {
     /// What a new denial that also covers promoted topics means for the mirrors. Add it to the source's ACLs before the plan.
     pub(super) fn narrowed_denials(&self) -> Vec<Acl> {
-        let is_late =
-            |acl: &&Acl| !is_grant(acl) && !denies_writes(acl) && covers_any(acl, &self.promoted);
-        let late = self.source.difference(&self.local).filter(is_late);
+        let late = self.source.difference(&self.local).filter(|acl| self.is_narrowed(acl));
         late.flat_map(|acl| narrowed(acl, &self.mirrors)).collect()
+    }
+
+    /// Whether a new ACL of the source is a denial that is copied for each mirror instead.
+    fn is_narrowed(&self, acl: &Acl) -> bool {
+        !is_grant(acl) && !denies_writes(acl) && covers_any(acl, &self.promoted)
     }
 
     pub(super) fn plan(&self) -> Plan {
@@ -187,6 +200,7 @@ impl Sides<'_> {
                 || (self.owned.contains(*acl) && !is_needed(acl))
         };
         plan.forget.extend(self.released.iter().filter(is_over).cloned());
+        self.guard_own_topics(&mut plan);
         self.list_missing(&late, &mut plan);
         self.list_open_cluster(&mut plan);
         self.list_former_denials(&mut plan);
@@ -247,6 +261,45 @@ impl Sides<'_> {
         }
     }
 
+    /// Lists the new grants that would open a topic of this cluster, and withholds them unless they are waived.
+    fn guard_own_topics(&self, plan: &mut Plan) {
+        let (created, deleted) = (plan.create.clone(), BTreeSet::from_iter(plan.delete.clone()));
+        let denials = created.iter().filter(|acl| !is_grant(acl));
+        let rules = Vec::from_iter(self.local.difference(&deleted).chain(denials));
+        let is_administrator = |principal: &String| {
+            self.administrators.contains(principal)
+                || created.iter().any(|it| administers(it) && it.principal == *principal)
+        };
+        let mut withheld = BTreeSet::new();
+        for acl in created.iter().filter(|acl| is_grant(acl)) {
+            let Some(name) = self.opened_by(acl, &rules) else { continue };
+            if is_administrator(&acl.principal) {
+                continue;
+            }
+            let detail = format!("of the source would also open this cluster's own topic {name}");
+            let remedy = "deny that access here, or narrow the ACL on the source";
+            plan.list(Cause::LocalGrant, acl, &detail, remedy);
+            // Where no ACL means no limit, a mirror without the grant would be open to everyone.
+            if !self.allows_if_no_acl
+                && !is_waived(&self.waivers, Cause::LocalGrant, &acl.principal)
+            {
+                withheld.insert(acl);
+            }
+        }
+        plan.create.retain(|acl| !withheld.contains(acl));
+    }
+
+    /// An own topic on which none of `rules` already allows or denies what `grant` allows.
+    fn opened_by<'a>(&'a self, grant: &'a Acl, rules: &[&Acl]) -> Option<&'a String> {
+        covered(grant, &self.own_topics).find(|name| {
+            let is_on_topic =
+                |acl: &&&Acl| acl.resource_type == ResourceType::Topic && acl.covers(name);
+            let mut own = rules.iter().filter(is_on_topic).peekable();
+            let is_open = self.allows_if_no_acl && own.peek().is_none();
+            !is_open && !own.any(|rule| decides(rule, grant))
+        })
+    }
+
     /// Checks the outcome of `plan`, so that the first invariant does not depend on the rules that made it.
     fn list_missing(&self, late: &BTreeSet<&Acl>, plan: &mut Plan) {
         let (created, deleted) = (plan.create.clone(), BTreeSet::from_iter(plan.delete.clone()));
@@ -276,7 +329,10 @@ impl Sides<'_> {
                         || copies.opposes(acl)
                 }
             };
-            if is_relevant && late.contains(acl) {
+            if late.contains(acl) && self.is_narrowed(acl) && covers_any(acl, &self.mirrors) {
+                let detail = "also covers a promoted topic, so it is copied only for the mirrors, and misses topics that are created after the switch";
+                plan.list(Cause::MissingAcl, acl, detail, "add it here");
+            } else if is_relevant && late.contains(acl) {
                 let detail = "is not copied, because it may stop clients for a cut-over";
                 plan.list(Cause::DifferentAcl, acl, detail, "add it here if it is meant to last");
             } else if is_relevant && !self.is_handed_over(acl) {

@@ -250,6 +250,18 @@ fn an_option_of_a_malformed_type_is_refused_without_a_panic() {
 }
 
 #[test]
+fn text_whose_option_has_a_group_as_a_map_is_refused_without_a_panic() {
+    let text = "import 'google/protobuf/descriptor.proto';
+        message Rule {
+          repeated group E = 1 { option map_entry = true; optional string key = 1; optional string value = 2; } }
+        extend google.protobuf.FileOptions { optional Rule rule = 50000; }";
+    Protobuf::compile(text, &[]).unwrap();
+    let used = format!("{text} option (rule) = {{ E {{ key: 'a' value: 'b' }} }};");
+    let reason = Protobuf::compile(&used, &[]).unwrap_err();
+    assert!(reason.contains("an option is malformed"), "{reason}");
+}
+
+#[test]
 fn text_may_define_its_own_descriptor_type() {
     let text = "package google.protobuf; message FileDescriptorProto { optional int32 name = 1; }";
     assert_eq!(parse(text).text(), text);

@@ -35,6 +35,8 @@ const PROPERTIES: [&str; 11] = [
 #[derive(Debug, Default)]
 pub(in crate::serve::variables) struct Mounts {
     pub(super) points: Vec<PathBuf>,
+    /// Whether `/tmp` is a mount other than a tmpfs.
+    pub(super) has_tmp_volume: bool,
     /// Those of [`PROPERTIES`] that exist.
     pub(super) properties: Vec<&'static str>,
 }
@@ -44,7 +46,12 @@ impl Mounts {
         let table = fs::read("/proc/self/mounts").unwrap_or_default();
         let table = String::from_utf8_lossy(&table);
         let points = table.lines().filter_map(|line| line.split(' ').nth(1));
+        let is_tmp_volume = |line: &str| {
+            let mut fields = line.split(' ').skip(1);
+            fields.next() == Some("/tmp") && fields.next() != Some("tmpfs")
+        };
         Self {
+            has_tmp_volume: table.lines().any(is_tmp_volume),
             points: points.map(|point| PathBuf::from(point.replace("\\040", " "))).collect(),
             properties: PROPERTIES.into_iter().filter(|file| Path::new(file).exists()).collect(),
         }
@@ -72,7 +79,12 @@ fn kafkas<'a>(own: &Own, log_dir: Option<&'a str>) -> Option<&'a str> {
 /// The refusal of a node that stays on the image's volume although Kafka's is mounted.
 pub(super) fn unused(own: &Own, log_dir: Option<&str>) -> Option<Refusal> {
     let data = &own.settings.data;
-    let dir = kafkas(own, log_dir).filter(|dir| !Path::new(dir).starts_with(IMAGE_DATA))?;
+    // A mount at `/tmp` may be scratch space, such as an emptyDir, so it is neither used nor passed over without a word.
+    let is_on_tmp = |dir: &&str| {
+        own.mounts.has_tmp_volume && Path::new(dir).starts_with("/tmp") && !own.ignores(dir)
+    };
+    let dir = kafkas(own, log_dir).or(log_dir.filter(is_on_tmp));
+    let dir = dir.filter(|dir| !Path::new(dir).starts_with(IMAGE_DATA))?;
     let remedy = match has_store(Path::new(dir)) {
         true => format!("it holds a node's data, so set JANGBU_DATA={dir}"),
         false => format!(

@@ -35,6 +35,7 @@ fn sides<'a>(spec: &'a Spec, source: &[Acl]) -> Sides<'a> {
         has_schemas: true,
         mirrors: ["a1", "a2"].map(str::to_owned).into(),
         promoted: BTreeSet::new(),
+        own_topics: BTreeSet::new(),
         is_reversal: false,
         allows_if_no_acl: false,
     }

@@ -80,6 +80,17 @@ fn the_data_goes_to_the_volume_that_kafka_would_use() {
 }
 
 #[test]
+fn a_log_directory_on_a_volume_at_tmp_stops_the_start() {
+    let (mut own, given) = (in_image(""), variables_of("KAFKA_LOG_DIRS=/tmp/no-such"));
+    own.mounts.has_tmp_volume = true;
+    translate(&variables_of(""), &own).unwrap();
+    let error = translate(&given, &own).unwrap_err().to_string();
+    assert!(error.contains("/tmp/no-such is on a volume"), "{error}");
+    own.settings.kafka_ignore.push("/tmp/no-such".to_owned());
+    translate(&given, &own).unwrap();
+}
+
+#[test]
 fn an_unused_volume_or_config_file_stops_the_start() {
     let starts = |own: &Own| resolve(&variables_of(""), own).map(drop).map_err(|it| it.to_string());
     for choice in [true, false] {
