@@ -94,3 +94,15 @@ fn a_json_key_is_deleted_in_every_spacing() {
         assert_eq!(site.node.run(&["key", "delete", "t", key]).status.code(), Some(5), "{key}");
     }
 }
+
+#[test]
+fn a_scan_for_spacings_that_does_not_end_in_time_is_listed_as_unchecked() {
+    let site = Site::start("--backup-interval 1h");
+    site.ok(&format!("topic create t {COMPACTED}"));
+    let rows: String = (0..3000).map(|key| format!("{key}|{}\n", "x".repeat(3000))).collect();
+    site.node.ok_with(&["produce", "t", "-K|", "--compression", "none"], &rows);
+    site.ok("quota set --name client-id=jangbu-http consumer_byte_rate=1000");
+    let (status, shown) = request(&site, "GET /topics/t/erasure?key=%7B%22a%22:1%7D");
+    assert_eq!(status, 200, "{shown}");
+    assert!(shown["erasure"]["unchecked"].to_string().contains("too large to scan"), "{shown}");
+}

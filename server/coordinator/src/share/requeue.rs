@@ -1,10 +1,10 @@
 //! Has a share group receive finished or parked records again, without appending them and so without any other group noticing.
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
 use jangbu_boxed::boxed;
-use jangbu_wire::gaps::Gaps;
 use jangbu_wire::messages::{REQUEUE_FORGET, REQUEUE_ONCE, REQUEUE_PARKED, RequeueRecordsRequest};
 use kafka_protocol::ResponseError;
 use tokio::time::timeout;
@@ -40,12 +40,15 @@ impl Deliveries {
         loaded.unwrap_or(Err(ResponseError::RequestTimedOut)).map_err(explain)?;
         // A request that changes nothing has no write that would reveal a reset or a later leader.
         share.verify().await.map_err(explain)?;
-        let (log_start, gaps) = (share.log.bounds().log_start.0, share.gaps());
+        let log_start = share.log.bounds().log_start.0;
+        let damaged = self.broker.repairs().lost(share.log.id()).into_iter();
+        let damaged = damaged.map(|fault| fault.offsets.start.0..fault.offsets.end.0);
+        let lost: Vec<_> = share.gaps().iter().chain(damaged).collect();
         let (unparked, ticket) = {
             let mut inner = share.inner.lock();
             share.follow_log_start(&mut inner, log_start);
             let applied = share.update(&mut inner, |window, _| {
-                apply(window, request, &gaps).map(|unparked| (unparked, window.version()))
+                apply(window, request, &lost).map(|unparked| (unparked, window.version()))
             });
             let applied = applied.unwrap_or(Err(ResponseError::NotLeaderOrFollower));
             let (unparked, version) = applied.map_err(explain)?;
@@ -59,11 +62,11 @@ impl Deliveries {
 fn apply(
     window: &mut Window,
     request: &RequeueRecordsRequest,
-    gaps: &Gaps,
+    lost: &[Range<i64>],
 ) -> Result<Unparked, ResponseError> {
     let records = &request.records;
     let applied = match (request.mode, request.validate_only) {
-        (REQUEUE_PARKED, true) => return window.plan_unpark(request.limit.cast_unsigned(), gaps),
+        (REQUEUE_PARKED, true) => return window.plan_unpark(request.limit.cast_unsigned(), lost),
         (REQUEUE_PARKED, false) => return window.unpark(request.below),
         (_, true) => return Ok(Unparked::default()),
         (REQUEUE_FORGET, _) => Ok(window.forget_requeued(records)),

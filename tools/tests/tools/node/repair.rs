@@ -120,6 +120,7 @@ async fn a_redrive_fails_if_a_parked_record_was_lost() {
     repair(dir.path());
 
     let node = start(dir.path(), &["--accept-loss"]);
+    node.await_log("no replica has an intact copy");
     let output = node.run(&["group", "redrive", "q"]);
     let printed = String::from_utf8([&output.stdout[..], &output.stderr].concat()).unwrap();
     assert_eq!(output.status.code(), Some(1), "{printed}");

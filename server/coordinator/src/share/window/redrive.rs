@@ -2,7 +2,6 @@
 
 use std::ops::Range;
 
-use jangbu_wire::gaps::Gaps;
 use kafka_protocol::ResponseError;
 
 use super::{Span, Window, length};
@@ -22,14 +21,18 @@ pub struct Unparked {
 }
 
 impl Window {
-    /// What [`Self::unpark`] would return of the first `limit` parked records, without those that were lost in `gaps`.
+    /// What [`Self::unpark`] would return of the first `limit` parked records, without those in the disjoint ranges that are `lost`.
     pub(in crate::share) fn plan_unpark(
         &self,
         limit: u64,
-        gaps: &Gaps,
+        lost: &[Range<i64>],
     ) -> Result<Unparked, ResponseError> {
         let (ranges, plan) = self.parked_below(self.parked.end_of(limit))?;
-        let records: u64 = ranges.into_iter().map(|offsets| gaps.records(offsets)).sum();
+        let overlaps = ranges.iter().flat_map(|parked| {
+            lost.iter().map(|it| it.start.max(parked.start)..it.end.min(parked.end))
+        });
+        let missing: u64 = overlaps.filter(|it| !it.is_empty()).map(|it| length(&it)).sum();
+        let records = plan.records.saturating_sub(missing);
         Ok(Unparked { records, finished: plan.finished.min(records), ..plan })
     }
 
@@ -124,7 +127,7 @@ mod tests {
         assert_eq!((window.overtake(1, &jangbu_wire::gaps::Gaps::NONE), parked(&window)), (0, 4));
         assert!(window.version() > version);
 
-        let plan = window.plan_unpark(3, &jangbu_wire::gaps::Gaps::NONE).unwrap();
+        let plan = window.plan_unpark(3, &[]).unwrap();
         assert_eq!(plan, Unparked { records: 3, finished: 0, below: 5 });
         assert_eq!(window.unpark(plan.below), Ok(plan));
         assert_eq!(window.unpark(plan.below).unwrap().records, 0, "a retry returns no more");
