@@ -59,7 +59,7 @@ use status::Publisher;
 pub use status::{ConsumerStatus, GroupState, Monitor, PartitionStatus};
 pub use streams::{PartitionStream, PartitionStreams};
 
-/// Bytes of batches after which [`Consumer::poll`] decompresses no further one.
+/// Decompressed bytes of batches after which [`Consumer::poll`] decompresses no further one.
 const POLL_BYTES: usize = 1 << 20;
 
 /// One wait of those that have no end.
@@ -184,7 +184,7 @@ impl Consumer {
                 decoded => decoded?,
             }
             if batch.is_exhausted() {
-                bytes += batch.bytes().len();
+                bytes += batch.plain_bytes();
                 self.take_front();
             }
         }

@@ -199,6 +199,9 @@ fn assign(
                 && (rank == 1 || is_own || records.is_empty() && numbers.is_empty())
         };
         for (rank, position) in numbered.map(|&at| (0, at)).chain(by_names.filter(is_free)) {
+            // A record type's own column comes first, also under a former name.
+            let records = &fields[position].source.records;
+            let rank = (record.is_some_and(|own| !records.contains(own)), rank);
             candidates.push((fit(&fields[position], &member.node, sealed), rank, index, position));
         }
     }

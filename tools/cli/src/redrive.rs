@@ -39,7 +39,7 @@ pub struct RedriveArgs {
     /// Deliver the records of dead letters to this group alone, at their original offsets
     #[arg(long)]
     pub only_group: bool,
-    /// Accept letters that differ from their original, cannot be checked, or name a topic for which the group has no offsets
+    /// Accept letters that differ from their original, cannot be checked, are older than a restore of their topic, or name a topic for which the group has no offsets
     #[arg(long)]
     pub trust_letters: bool,
     /// Show what would be sent back, and change nothing

@@ -25,7 +25,8 @@ use anyhow::Context;
 use futures_util::future::{BoxFuture, LocalBoxFuture};
 use jangbu_cli::redrive::RedriveArgs;
 use jangbu_client::{
-    Client, ConfigResource, Gaps, Isolation, Position, Received, ShareOffset, TopicPartition, links,
+    Client, ConfigResource, Gaps, Isolation, Position, Received, Record, ShareOffset,
+    TopicPartition, links,
 };
 use jangbu_connection::connect;
 use jangbu_terminal::explain::NotFound;
@@ -269,7 +270,7 @@ impl Redrive<'_> {
                 let offset = received.offset;
                 let at = || format!("at offset {offset} of {}-{}", place.topic, place.partition);
                 let taken = self.take(received, &mut seen).await;
-                if taken.as_ref().is_err_and(anyhow::Error::is::<OnlyCopy>) {
+                if taken.as_ref().is_err_and(|it| it.is::<OnlyCopy>() || it.is::<Undecided>()) {
                     self.writer.commit(place, offset).await?;
                 }
                 taken.with_context(at)?;
@@ -296,9 +297,32 @@ impl Redrive<'_> {
         Ok(())
     }
 
+    /// Decides whether a record of a restored or recreated topic is the original.
+    async fn original(
+        &mut self,
+        source: &Source,
+        copy: Option<&Record>,
+    ) -> anyhow::Result<Original> {
+        let found = match self.sources.original(source).await? {
+            Original::InSuccessor(found) => found,
+            original => return Ok(original),
+        };
+        match copy {
+            Some(copy) if (&found.key, &found.value) != (&copy.key, &copy.value) => {
+                Ok(Original::Deleted)
+            }
+            // Skipping it would pass a restored record for good.
+            None if !self.args.trust_letters => {
+                Err(Undecided(Arc::clone(&source.place.topic), progress_group(&self.args.group))
+                    .into())
+            }
+            _ => Ok(Original::Found(found)),
+        }
+    }
+
     async fn send_back(&mut self, letter: Letter, seen: &mut Seen) -> anyhow::Result<()> {
         let Letter { source, copy } = letter;
-        let mut original = self.sources.original(&source).await?;
+        let mut original = self.original(&source, copy.as_ref()).await?;
         let is_foreign = !self.topics.is_empty() && !self.topics.contains(&source.place.topic);
         let differs = matches!((&original, &copy), (Original::Found(found), Some(copy))
             if (&found.key, &found.value) != (&copy.key, &copy.value));
@@ -314,7 +338,7 @@ impl Redrive<'_> {
             matches!(original, Original::Found(_)) && self.topics.contains(&source.place.topic);
         let is_new = match &original {
             Original::Found(found) => seen.insert_found(&source, found),
-            Original::Deleted | Original::NoPartition => seen.insert(&source),
+            _ => seen.insert(&source),
         };
         if !is_new {
             self.summary.duplicates += 1;
@@ -328,7 +352,7 @@ impl Redrive<'_> {
                 return Err(OnlyCopy(source).into());
             }
             (Original::Deleted, Some(copy)) => self.writer.send(&source.place, copy).await?,
-            (Original::Deleted | Original::NoPartition, _) => {
+            _ => {
                 self.summary.add_gone(source);
                 return Ok(());
             }
@@ -354,3 +378,11 @@ impl fmt::Display for OnlyCopy {
 }
 
 impl std::error::Error for OnlyCopy {}
+
+/// A letter without a copy, whose topic has another id now; and the group that has the progress.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "topic {0} was restored or created again after this letter was written. If it was restored, add --trust-letters; \
+     otherwise skip its letters with `jangbu group reset {1}`"
+)]
+struct Undecided(Arc<str>, String);

@@ -67,6 +67,12 @@ pub(crate) struct Reader {
     pub(crate) left: usize,
 }
 
+impl Reader {
+    pub(crate) fn bytes(&self) -> usize {
+        self.plain.len()
+    }
+}
+
 impl Batch {
     /// Hands its records with their offsets to `take`. After an error some may have been taken.
     pub(crate) fn each(&self, mut take: impl FnMut(i64, Record)) -> Result<(), Reason> {

@@ -133,6 +133,11 @@ impl RecordBatch {
         Ok(())
     }
 
+    /// The memory that the records taken from it keep.
+    pub(super) fn plain_bytes(&self) -> usize {
+        self.reader.as_ref().map_or(0, Reader::bytes).max(self.bytes().len())
+    }
+
     #[inline]
     fn open(&mut self) -> Result<&mut Reader> {
         if self.reader.is_none() {

@@ -93,6 +93,9 @@ fn an_alias_of_one_record_type_leaves_the_columns_of_another_alone() {
     let product = aliased("title", "name", "string");
     assert_eq!(Table::of(&[&customer, &product]).types(), "name string, title string");
     assert_eq!(Table::of(&[&product, &customer]).types(), "title string, name string");
+    let old = fields(&json!({"name": "string"}));
+    let renamed = Table::of(&[&old, &product, &customer, &old]);
+    assert_eq!(renamed.rows(&[(&old, json!({"name": "x"}))]), json!([{"title": "x"}]));
     let shared = Table::of(&[&customer, &fields(&json!({"name": "string"})), &product]);
     assert_eq!(shared.types(), "name string");
     assert_eq!(shared.rows(&[(&product, json!({"title": "x"}))]), json!([{"name": "x"}]));

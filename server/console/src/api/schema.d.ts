@@ -19,7 +19,8 @@ export interface paths {
         put?: never;
         /**
          * Create an ACL.
-         * @description Creating one that exists changes nothing. A new one that can match nobody is refused. Needs Alter on the cluster.
+         * @description Creating one that exists changes nothing. A new one that can match nobody is refused, and so is a Deny whose name looks like a
+         *     list or a pattern. Needs Alter on the cluster.
          */
         post: operations["create_acl"];
         /**
@@ -768,7 +769,10 @@ export interface paths {
          * @description Sets a session cookie that every node accepts for 12 hours, also under `/registry`. 409 if the node checks no credentials.
          */
         post: operations["log_in"];
-        /** Log out */
+        /**
+         * Log out
+         * @description Without a quorum, the response is 503: the session has ended on the reachable nodes, but may return if they all restart first.
+         */
         delete: operations["log_out"];
         options?: never;
         head?: never;
@@ -1430,6 +1434,12 @@ export interface components {
             };
             /** @description Only validate the change and report its losses. */
             dry_run?: boolean;
+            /** @description Refuse the change unless these configs have these overrides on this resource now. Null is none, or a sensitive one. */
+            expected_overrides?: {
+                [key: string]: string | null;
+            };
+            /** @description Only for a topic: refuse the change unless it has this id. */
+            expected_topic_id?: string | null;
         };
         /** @description One config and where its value comes from. */
         ConfigEntry: {
@@ -1987,7 +1997,10 @@ export interface components {
          * @enum {string}
          */
         NewPayloadFormat: "text" | "json" | "base64" | "schema";
-        /** @description A record. An absent or null value is a tombstone. */
+        /**
+         * @description A record. An absent or null value is a tombstone, which reaches one partition, as in Kafka. To delete a key from all, use
+         *     `DELETE /api/v1/topics/{topic}/key`.
+         */
         NewRecord: {
             headers?: components["schemas"]["NewHeader"][];
             key?: components["schemas"]["NewPayload"] | null;
@@ -2694,7 +2707,7 @@ export interface components {
         };
         /** @description Records of one topic that a change would delete or strand. */
         RecordLoss: {
-            /** @description `retention_time`, `retention_size`, `compaction`, `tombstones`, `tiering` or `growth`. */
+            /** @description `retention_time`, `retention_size`, `compaction`, `tombstones`, `tiering`, `growth`, or `offsets` if committed offsets expire sooner. */
             cause: string;
             /** @description The same for people; its wording may change. */
             description: string;
@@ -2705,7 +2718,7 @@ export interface components {
              * @description How many would be lost.
              */
             records: number;
-            /** @description Null for topics that the caller may not describe. */
+            /** @description Null for topics that the caller may not describe, and for the cause `offsets`. */
             topic: string | null;
             /**
              * Format: int64

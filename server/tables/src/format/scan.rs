@@ -12,7 +12,7 @@ use parquet::DecodeResult;
 use parquet::arrow::ProjectionMask;
 use parquet::arrow::push_decoder::{ParquetPushDecoder, ParquetPushDecoderBuilder};
 use parquet::errors::ParquetError;
-use parquet::file::metadata::{PageIndexPolicy, ParquetMetaDataPushDecoder};
+use parquet::file::metadata::{PageIndexPolicy, ParquetMetaDataPushDecoder, RowGroupMetaData};
 
 use crate::{Error, Result};
 
@@ -65,7 +65,7 @@ impl Scan {
         });
         let mask = ProjectionMask::roots(&schema, roots.map(|(at, _)| at));
         let groups = footer.row_groups().iter();
-        let row_bytes = groups.map(|group| group.total_byte_size() / group.num_rows().max(1)).max();
+        let row_bytes = groups.map(|group| plain_bytes(group) / group.num_rows().max(1)).max();
         let rows = (BATCH_BYTES / row_bytes.unwrap_or(1).max(1)).clamp(1, 4096);
         let decoder = ParquetPushDecoderBuilder::try_new_decoder(footer)
             .map_err(failed)?
@@ -95,6 +95,12 @@ impl Scan {
             }
         }
     }
+}
+
+/// A dictionary stores a long value once, however many rows have it.
+fn plain_bytes(group: &RowGroupMetaData) -> i64 {
+    let texts = group.columns().iter().filter_map(|it| it.unencoded_byte_array_data_bytes());
+    group.total_byte_size().max(texts.sum())
 }
 
 impl Object {

@@ -22,7 +22,7 @@ const FOREVER_MS: i64 = 1000 * 365 * DAY_MS;
 const ALWAYS_UNCHECKED: [&str; 3] = [
     "other encodings of the key, such as another spacing of JSON or another schema version",
     "mirrors whose link has not read the topic since the brokers started, and other replicators",
-    "topics that were restored, derived or set aside from this one, exports, tables of `jangbu table sync`, disk snapshots, store/lost and former backup stores",
+    "topics that were restored, derived or set aside from this one, exports, tables that the brokers do not keep now, disk snapshots, store/lost and former backup stores",
 ];
 
 /// What is known about a cluster. An error says why something is not.
@@ -393,7 +393,7 @@ fn in_table(facts: &Facts) -> Option<Copy> {
         Some(compaction) => (
             Deadline::by(
                 facts.now_ms + compaction.max_lag_ms.min(DAY_MS),
-                "a latest table erases deleted rows within max.compaction.lag.ms, and a day".into(),
+                "unless it is stopped or failing, the table erases deleted rows within max.compaction.lag.ms, at most a day".into(),
             ),
             format!("check that `jangbu table status {topic}` stays current"),
         ),

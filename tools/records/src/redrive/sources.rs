@@ -23,6 +23,8 @@ struct Log {
 
 pub(super) enum Original {
     Found(Record),
+    /// The topic has another id than the letter says. A restored topic has the original there, and a recreated one does not.
+    InSuccessor(Record),
     Deleted,
     NoPartition,
 }
@@ -45,8 +47,8 @@ impl Sources {
     pub(super) async fn original(&mut self, source: &Source) -> anyhow::Result<Original> {
         let Source { place, offset, topic_id, .. } = source;
         let Some(log) = self.log(place).await? else { return Ok(Original::NoPartition) };
-        let is_recreated = topic_id.is_some() && *topic_id != log.topic_id;
-        if is_recreated || !log.offsets.contains(offset) {
+        let is_successor = topic_id.is_some() && *topic_id != log.topic_id;
+        if !log.offsets.contains(offset) {
             return Ok(Original::Deleted);
         }
         if !self.reads.get(place).is_some_and(|(span, _)| span.contains(offset)) {
@@ -58,7 +60,8 @@ impl Sources {
         }
         let (_, records) = &self.reads[place];
         let found = records.binary_search_by_key(offset, |received| received.offset);
-        Ok(found.map_or(Original::Deleted, |at| Original::Found(records[at].record.clone())))
+        let original = if is_successor { Original::InSuccessor } else { Original::Found };
+        Ok(found.map_or(Original::Deleted, |at| original(records[at].record.clone())))
     }
 
     async fn log(&mut self, place: &TopicPartition) -> anyhow::Result<Option<Log>> {

@@ -230,3 +230,17 @@ async fn a_refused_seek_of_a_stream_skips_no_buffered_record() {
     assert!(stream.next_record().await.unwrap_err().to_string().contains("negative"));
     assert_eq!(stream.next_record().await.unwrap().unwrap().offset, 1);
 }
+
+#[tokio::test]
+async fn a_poll_is_bounded_by_the_decompressed_size() {
+    let broker = Broker::get();
+    let (client, topic) = broker.with_topic(1).await;
+    let config = ProducerConfig::default().with_compression(jangbu_client::Compression::Zstd);
+    let producer = client.producer(config);
+    for _ in 0..6 {
+        producer.send(&topic, Record::from_value(vec![0; 600_000])).await.unwrap().await.unwrap();
+    }
+    let mut consumer = client.consumer(ConsumerConfig::default());
+    consumer.assign(&topic, 0, 0);
+    assert_eq!(consumer.poll(PATIENCE).await.unwrap().len(), 2);
+}

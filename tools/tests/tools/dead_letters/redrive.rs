@@ -77,7 +77,13 @@ fn a_letter_outlives_its_source_and_is_never_mistaken_for_a_later_record() {
     assert_eq!(counts(&redrive(&queue, "g --dry-run")), [0, 0, 0, 1]);
     queue.ok("topic create jobs --partitions 3");
     queue.produce("jobs", 0, &[job("unrelated")]);
-    assert_eq!(counts(&redrive(&queue, "g")), [0, 0, 0, 1]);
+    assert!(!queue.cluster.run(&["group", "redrive", "g"]).status.success());
+    queue.ok("group reset jangbu-redrive-g --topic dlq.jobs --to-latest");
+    assert_eq!(counts(&redrive(&queue, "g")), [0; 4]);
+    assert_eq!(
+        queue.runtime.block_on(queue.client.offset("jobs", 0, Position::Latest)).unwrap(),
+        1
+    );
 }
 
 #[test]
@@ -214,4 +220,27 @@ fn a_job_that_an_interrupted_run_has_requeued_is_not_requeued_again() {
     queue.ok("group reset jangbu-redrive-g --topic dlq.jobs --to-earliest");
     redrive(&queue, "g --only-group");
     assert_eq!(lag(), Some(2), "a reset repeats both");
+}
+
+#[test]
+fn a_letter_that_is_older_than_its_topic_is_neither_skipped_nor_guessed() {
+    let queue = Queue::start(1, &[]);
+    queue.create_target(1);
+    queue.add_group("bare", false);
+    queue.produce("jobs", 0, &[job("a")]);
+    queue.reject("g", 1);
+    queue.reject("bare", 1);
+    queue.read("dlq.jobs", 0, 2);
+    // As after a restore: another id, and the same records.
+    queue.ok("topic delete jobs");
+    queue.ok("topic create jobs --partitions 3");
+    queue.produce("jobs", 0, &[job("a")]);
+    for _ in 0..2 {
+        let output = queue.cluster.run(&["group", "redrive", "bare"]);
+        let error = String::from_utf8_lossy(&output.stderr);
+        assert!(!output.status.success() && error.contains("add --trust-letters"), "{error}");
+    }
+    assert_eq!(redrive(&queue, "bare --trust-letters")["redriven"], 1);
+    assert_eq!(redrive(&queue, "g")["redriven"], 1);
+    assert_eq!(queue.read("jobs", 0, 3), vec![job("a"); 3]);
 }
