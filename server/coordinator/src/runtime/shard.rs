@@ -137,7 +137,12 @@ impl<M: StateMachine> Shard<M> {
         }
         state.last_token += 1;
         let token = state.last_token;
-        let (mut state, worked, fx) = self.run(state, now, work)?;
+        let (mut state, worked, fx) = self.run(state, now, |request| {
+            let worked = work(request);
+            // Not in `act`, which background tasks call too: their panic ends the process.
+            fail::fail_point!("coordinator-request-after");
+            worked
+        })?;
         let (sender, receiver) = oneshot::channel();
         if worked.is_ok() {
             state.waiting.insert(token, sender);
@@ -175,12 +180,7 @@ impl<M: StateMachine> Shard<M> {
             now,
             fx: &mut fx,
         };
-        let worked = catch_unwind(AssertUnwindSafe(|| {
-            let result = work(request);
-            fail::fail_point!("coordinator-request-after");
-            result
-        }));
-        match worked {
+        match catch_unwind(AssertUnwindSafe(|| work(request))) {
             Ok(result) => Ok((locked, result, fx)),
             Err(panic) => {
                 self.resign(state);
