@@ -130,6 +130,12 @@ pub(crate) fn versions_request() -> ApiVersionsRequest {
         .with_client_software_version(StrBytes::from_static_str(env!("CARGO_PKG_VERSION")))
 }
 
+/// The level at which the cluster has finalized `feature` (KIP-584).
+pub(crate) fn finalized_level(response: &ApiVersionsResponse, feature: &str) -> Option<i16> {
+    let found = response.finalized_features.iter().find(|it| it.name.as_str() == feature);
+    found.map(|it| it.max_version_level)
+}
+
 impl Connection {
     /// Connects to `address`, asks which versions the broker supports, and logs in.
     ///
@@ -293,9 +299,7 @@ impl Connection {
         let ranges =
             response.api_keys.iter().map(|api| (api.api_key, (api.min_version, api.max_version)));
         self.versions = ranges.collect();
-        let mut features = response.finalized_features.iter();
-        let found = features.find(|feature| feature.name.as_str() == "transaction.version");
-        self.transaction_version = found.map_or(0, |feature| feature.max_version_level);
+        self.transaction_version = finalized_level(&response, "transaction.version").unwrap_or(0);
         Ok(())
     }
 

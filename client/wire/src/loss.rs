@@ -15,7 +15,7 @@ mod tests;
 use std::fmt;
 
 pub use keys::{Budget, Keys};
-pub use policy::{CONFIGS, OFFSETS_RETENTION, Policy, RESUMING, shortens};
+pub use policy::{CONFIGS, OFFSETS_RETENTION, OFFSETS_RISK, Policy, RESUMING, shortens};
 
 /// A record that would expire this soon after a change counts as deleted by it: nobody could undo the change in time.
 pub const GRACE_MS: i64 = 30_000;

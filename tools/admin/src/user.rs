@@ -7,6 +7,7 @@
 
 use anyhow::{Context, bail, ensure};
 use futures_util::future::LocalBoxFuture;
+use jangbu_base::protocol::version;
 use jangbu_cli::user::{ChangeArgs, DeleteArgs, Mechanism, PasswordArgs, UserCommand};
 use jangbu_client::{
     AclFilter, Client, ScramCredential, ScramMechanism, UserConnections, UserDescription,
@@ -16,9 +17,6 @@ use jangbu_terminal::explain::{self, NotFound};
 use jangbu_terminal::output::{self, say, visible};
 use jangbu_terminal::secret;
 use serde_json::{Value, json};
-
-/// The first metadata version that ends a user's connections.
-const DISCONNECT_VERSION: i16 = 14;
 
 /// Runs one of the user commands.
 pub fn run(command: &UserCommand, json: bool) -> LocalBoxFuture<'_, anyhow::Result<()>> {
@@ -50,9 +48,11 @@ async fn change_password(change: &ChangeArgs, json: bool) -> anyhow::Result<()> 
     let client = connect(&args.brokers).await?;
     let user = find(&client, &args.name).await?;
     ensure!(
-        !change.disconnect || client.metadata_version().await? >= Some(DISCONNECT_VERSION),
-        "--disconnect needs jangbu at metadata version {DISCONNECT_VERSION}, so the password was not changed; finish the \
-         upgrade, or omit the flag and restart the brokers"
+        !change.disconnect
+            || client.metadata_version().await?.map(i64::from) >= Some(version::CURRENT.into()),
+        "--disconnect needs jangbu at metadata version {}, so the password was not changed; finish the \
+         upgrade, or omit the flag and restart the brokers",
+        version::CURRENT
     );
     let credentials = set_password(&client, args, &user.credentials).await?;
     let name = visible(&args.name);

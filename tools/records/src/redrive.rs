@@ -25,8 +25,7 @@ use anyhow::Context;
 use futures_util::future::{BoxFuture, LocalBoxFuture};
 use jangbu_cli::redrive::RedriveArgs;
 use jangbu_client::{
-    Client, ConfigResource, Gaps, Isolation, Position, Received, Record, ShareOffset,
-    TopicPartition, links,
+    Client, ConfigResource, Gaps, Isolation, Position, Received, ShareOffset, TopicPartition, links,
 };
 use jangbu_connection::connect;
 use jangbu_terminal::explain::NotFound;
@@ -297,36 +296,21 @@ impl Redrive<'_> {
         Ok(())
     }
 
-    /// Decides whether a record of a restored or recreated topic is the original.
-    async fn original(
-        &mut self,
-        source: &Source,
-        copy: Option<&Record>,
-    ) -> anyhow::Result<Original> {
-        let found = match self.sources.original(source).await? {
-            Original::InSuccessor(found) => found,
-            original => return Ok(original),
-        };
-        match copy {
-            Some(copy) if (&found.key, &found.value) != (&copy.key, &copy.value) => {
-                Ok(Original::Deleted)
-            }
-            // Skipping it would pass a restored record for good.
-            None if !self.args.trust_letters => {
-                Err(Undecided(Arc::clone(&source.place.topic), progress_group(&self.args.group))
-                    .into())
-            }
-            _ => Ok(Original::Found(found)),
-        }
-    }
-
     async fn send_back(&mut self, letter: Letter, seen: &mut Seen) -> anyhow::Result<()> {
         let Letter { source, copy } = letter;
-        let mut original = self.original(&source, copy.as_ref()).await?;
+        let mut original = self.sources.original(&source).await?;
+        // A restored topic has the original at that offset, and a recreated one has another record.
+        let is_in_successor =
+            matches!(original, Original::Found(_)) && self.sources.is_successor(&source).await?;
+        if is_in_successor && copy.is_none() && !self.args.trust_letters {
+            // Skipping it would pass a restored record for good.
+            return Err(Undecided(source.place.topic, progress_group(&self.args.group)).into());
+        }
         let is_foreign = !self.topics.is_empty() && !self.topics.contains(&source.place.topic);
         let differs = matches!((&original, &copy), (Original::Found(found), Some(copy))
             if (&found.key, &found.value) != (&copy.key, &copy.value));
-        let looks_forged = differs || (is_foreign && !matches!(original, Original::NoPartition));
+        let looks_forged = (differs && !is_in_successor)
+            || (is_foreign && !matches!(original, Original::NoPartition));
         if looks_forged && !self.args.trust_letters {
             self.summary.forged += 1;
             return Ok(());
@@ -338,7 +322,7 @@ impl Redrive<'_> {
             matches!(original, Original::Found(_)) && self.topics.contains(&source.place.topic);
         let is_new = match &original {
             Original::Found(found) => seen.insert_found(&source, found),
-            _ => seen.insert(&source),
+            Original::Deleted | Original::NoPartition => seen.insert(&source),
         };
         if !is_new {
             self.summary.duplicates += 1;
@@ -352,7 +336,7 @@ impl Redrive<'_> {
                 return Err(OnlyCopy(source).into());
             }
             (Original::Deleted, Some(copy)) => self.writer.send(&source.place, copy).await?,
-            _ => {
+            (Original::Deleted | Original::NoPartition, _) => {
                 self.summary.add_gone(source);
                 return Ok(());
             }

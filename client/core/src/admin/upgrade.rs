@@ -4,7 +4,7 @@ use kafka_protocol::messages::UpdateFeaturesRequest;
 use kafka_protocol::messages::update_features_request::FeatureUpdateKey;
 use kafka_protocol::protocol::StrBytes;
 
-use crate::connection::versions_request;
+use crate::connection::{finalized_level, versions_request};
 use crate::{Client, Error, Result};
 
 const FEATURE: &str = "jangbu.version";
@@ -19,8 +19,7 @@ impl Client {
         let about = || "read the metadata version".to_owned();
         self.retry(about, async || {
             let features = self.cluster().controller().await?.call(&versions_request()).await?;
-            let found = features.finalized_features.iter().find(|it| it.name.as_str() == FEATURE);
-            Ok(found.map(|it| it.max_version_level))
+            Ok(finalized_level(&features, FEATURE))
         })
         .await
     }
@@ -40,10 +39,7 @@ impl Client {
             for broker in cluster.brokers.iter().filter(|it| it.alive) {
                 let connection = self.cluster().connection(broker.id).await?;
                 let features = connection.call(&versions_request()).await?;
-                let mut finalized = features.finalized_features.iter();
-                if let Some(found) = finalized.find(|it| it.name.as_str() == FEATURE) {
-                    previous = found.max_version_level.max(previous);
-                }
+                previous = finalized_level(&features, FEATURE).unwrap_or(previous).max(previous);
                 let mut supported = features.supported_features.iter();
                 if let Some(found) = supported.find(|it| it.name.as_str() == FEATURE)
                     && found.max_version > target

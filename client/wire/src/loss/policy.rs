@@ -16,6 +16,9 @@ pub const RESUMING: [&str; 3] = ["retention.ms", "min.compaction.lag.ms", "max.c
 /// The broker config that decides how long committed offsets remain. A group that has lost them can skip records.
 pub const OFFSETS_RETENTION: &str = "offsets.retention.minutes";
 
+/// What a user confirms before [`OFFSETS_RETENTION`] is lowered.
+pub const OFFSETS_RISK: &str = "a lower offsets.retention.minutes can expire the offsets of idle groups, which then skip records";
+
 /// Which records a topic keeps. The default keeps all of them.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
 pub struct Policy {

@@ -8,7 +8,9 @@ use anyhow::ensure;
 use jangbu_base::config::kafka::topic_config;
 use jangbu_client::{BrokerId, Client, ConfigChange, ConfigEntry, ConfigResource, ConfigSource};
 use jangbu_terminal::explain::with_causes;
-use jangbu_wire::loss::{CONFIGS, Change, OFFSETS_RETENTION, Policy, RESUMING, shortens};
+use jangbu_wire::loss::{
+    CONFIGS, Change, OFFSETS_RETENTION, OFFSETS_RISK, Policy, RESUMING, shortens,
+};
 
 use super::{Finding, is_paused, losses};
 
@@ -116,11 +118,8 @@ async fn of_defaults(
             old_and_new(&described, (OFFSETS_RETENTION, OFFSETS_RETENTION), is_own, edits);
         expires_offsets |= shortens(OFFSETS_RETENTION, Some(&old), Some(&new));
     }
-    let mut unchecked = Vec::from_iter(expires_offsets.then(|| {
-        Finding::Unchecked(format!(
-            "a lower {OFFSETS_RETENTION} can expire the offsets of idle groups, which then skip records"
-        ))
-    }));
+    let mut unchecked =
+        Vec::from_iter(expires_offsets.then(|| Finding::Unchecked(OFFSETS_RISK.to_owned())));
     if lowered.is_empty() {
         return Ok(unchecked);
     }

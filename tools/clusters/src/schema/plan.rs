@@ -73,14 +73,17 @@ impl<'a> Plan<'a> {
             .map(|(wanted, has)| (Some(wanted.name.as_str()), &wanted.scope, &has.scope));
         for (subject, wanted, has) in subjects.chain([(None, &source.global, &global)]) {
             plan.old_modes.extend(has.mode.map(|mode| (subject, mode)));
-            if with_settings && !covers(&has.config, &wanted.config) {
+            if !with_settings {
+                continue;
+            }
+            if !covers(&has.config, &wanted.config) {
                 plan.steps.push(Step::Configure(subject, &wanted.config));
             }
             let names = surplus(subject, &has.config, &wanted.config, &source.global.config);
-            if with_settings && !names.is_empty() {
+            if !names.is_empty() {
                 plan.surplus.push((subject, names));
             }
-            if with_settings && wanted.mode != has.mode {
+            if wanted.mode != has.mode {
                 plan.new_modes.extend(subject.zip(wanted.mode));
             }
         }

@@ -23,8 +23,6 @@ struct Log {
 
 pub(super) enum Original {
     Found(Record),
-    /// The topic has another id than the letter says. A restored topic has the original there, and a recreated one does not.
-    InSuccessor(Record),
     Deleted,
     NoPartition,
 }
@@ -43,11 +41,16 @@ impl Sources {
         Self { client: client.clone(), reader, logs: HashMap::new(), reads: HashMap::new() }
     }
 
+    /// Whether the topic has another id than the letter says, because it was restored or recreated.
+    pub(super) async fn is_successor(&mut self, source: &Source) -> anyhow::Result<bool> {
+        let log = self.log(&source.place).await?;
+        Ok(source.topic_id.is_some() && log.is_some_and(|it| it.topic_id != source.topic_id))
+    }
+
     /// What the source partition has at the letter's offset.
     pub(super) async fn original(&mut self, source: &Source) -> anyhow::Result<Original> {
-        let Source { place, offset, topic_id, .. } = source;
+        let Source { place, offset, .. } = source;
         let Some(log) = self.log(place).await? else { return Ok(Original::NoPartition) };
-        let is_successor = topic_id.is_some() && *topic_id != log.topic_id;
         if !log.offsets.contains(offset) {
             return Ok(Original::Deleted);
         }
@@ -60,8 +63,7 @@ impl Sources {
         }
         let (_, records) = &self.reads[place];
         let found = records.binary_search_by_key(offset, |received| received.offset);
-        let original = if is_successor { Original::InSuccessor } else { Original::Found };
-        Ok(found.map_or(Original::Deleted, |at| original(records[at].record.clone())))
+        Ok(found.map_or(Original::Deleted, |at| Original::Found(records[at].record.clone())))
     }
 
     async fn log(&mut self, place: &TopicPartition) -> anyhow::Result<Option<Log>> {

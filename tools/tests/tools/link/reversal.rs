@@ -102,7 +102,7 @@ fn a_reversal_that_removes_records_moves_the_groups_of_the_former_source_to_the_
     old.put("produce output", "stranded\n");
     ["input", "output"].into_iter().for_each(|topic| old.commit("job", topic, 2));
     let mut member = old.0.command(&words("consume input --group dead --from-beginning --follow"));
-    let mut member = member.stdout(std::process::Stdio::null()).spawn().unwrap();
+    let mut member = member.stdout(Stdio::null()).spawn().unwrap();
     old.reaches("dead", "input", 2);
     member.kill().unwrap();
     member.wait().unwrap();

@@ -8,7 +8,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use jangbu_wire::loss::{
-    self, CONFIGS, Cause, Change, Load, Loss, Needs, OFFSETS_RETENTION, Policy, Precision, RESUMING,
+    self, CONFIGS, Cause, Change, Load, Loss, Needs, OFFSETS_RETENTION, OFFSETS_RISK, Policy,
+    Precision, RESUMING,
 };
 
 use super::contents;
@@ -164,9 +165,7 @@ async fn losses(context: &Context, changes: Changes) -> Vec<RecordLoss> {
         records: 0,
         total: 0,
         precision: Precision::Unknown.name().to_owned(),
-        description: format!(
-            "a lower {OFFSETS_RETENTION} can expire the offsets of idle groups, which then skip records"
-        ),
+        description: OFFSETS_RISK.to_owned(),
     }));
     for (topic, change) in changes.topics {
         let causes = change.causes(now_ms);
