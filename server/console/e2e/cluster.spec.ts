@@ -130,4 +130,6 @@ test('a throttled reassignment shows its progress until it ends', async ({ page,
     finish(),
   ]);
   await expect(page.getByText('No partition is being reassigned')).toBeVisible();
+  // With two replicas, it would go offline when a later test stops a broker.
+  await cluster.api('DELETE', '/topics/moving');
 });
