@@ -14,7 +14,7 @@ RAW = docs/charts/raw.jsonl
 # Options of `make sim`, `make scale` and the benchmarks.
 OPTIONS =
 
-.PHONY: help demo cluster-demo test test-one test-system sim scale soak build build-profiled rocksdb console fmt lint docs reference bench-headline bench-short bench-common bench-schemas bench-transactions bench-queues bench-security bench-http bench-formats bench-tables bench-space bench-repair bench-backup bench-links bench-startup bench-streams bench-misses bench-page bench-micro deb
+.PHONY: help demo cluster-demo test test-one test-system sim scale soak test-full build build-profiled rocksdb console fmt lint docs reference bench-headline bench-short bench-common bench-schemas bench-transactions bench-queues bench-security bench-http bench-formats bench-tables bench-space bench-repair bench-backup bench-links bench-startup bench-streams bench-misses bench-page bench-micro deb
 
 help: ## List the targets
 	@sed -n 's/^\([a-z-]*\):.*## \(.*\)/  make \1|\2/p' Makefile | awk -F '|' '{ printf "%-25s %s\n", $$1, $$2 }'
@@ -40,8 +40,11 @@ sim: ## Simulate whole clusters: SEED=7 prints one timeline, SEED=1-100 runs a r
 scale: ## Measure metadata changes and healing with 100 nodes and 200,000 partitions; OPTIONS=--help
 	@scripts/test scale $(OPTIONS)
 
-soak: ## Tier 3: everything else, for hours; needs root; STEP=text runs single parts, MINUTES=60 scales them
+soak: ## Tier 3: random faults for about MINUTES=60, and the upgrade from the previous release; needs root; STEP=text
 	@MINUTES='$(MINUTES)' scripts/test soak '$(STEP)'
+
+test-full: ## Tier 4: all other clients, platforms, packages and long tests, for hours; needs root; STEP=text
+	@scripts/test full '$(STEP)'
 
 build: ## Build target/release/jangbu, to deploy or measure; with JANGBU_ROCKSDB=prebuilt, without compiling RocksDB
 	@scripts/install-deps build

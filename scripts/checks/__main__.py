@@ -1,6 +1,6 @@
 """Runs a plan, or those of its steps whose name contains TEXT together with the steps that they need.
 
-Usage: python3 -m checks test|system|soak|lint|docs|reference [TEXT]
+Usage: python3 -m checks test|system|soak|full|lint|docs|reference [TEXT]
 """
 
 import os
@@ -9,18 +9,19 @@ import sys
 import tempfile
 from pathlib import Path
 
-from checks import plan, rust, soak
+from checks import full, plan, rust, soak
 from checks.runner import Budget, Runner, Step, as_root
 
 PLANS = {
     "test": plan.test,
     "system": plan.system,
     "soak": soak.soak,
+    "full": full.full,
     "lint": plan.lint,
     "docs": plan.docs,
     "reference": plan.reference,
 }
-NEED_ROOT = ("system", "soak")
+NEED_ROOT = ("system", "soak", "full")
 
 
 def budget_of(name: str) -> Budget | None:

@@ -1,4 +1,4 @@
-"""The steps of the first two tiers and of the smaller `make` targets, in order of priority. The third tier is in soak.py.
+"""The steps of the first two tiers and of the smaller `make` targets, in order of priority. See also soak.py and full.py.
 
 One cargo command runs at a time. Builds run under `nice`, and take the CPU time that the suites leave while they wait.
 """
@@ -28,7 +28,7 @@ CORE_FOLDERS = ("engine", "server")
 # a careless operator, lost disks and a recovery.
 QUICK_SEEDS = ["8", "9", "16", "22", "30", "33", "116", "2000", "2052", "7010", "4011", "5086", "4003", "8157"]
 QUICK_CLIENTS = ["kcat", "librdkafka"]
-# The Rust tests that run in the soak instead, because each takes at least ten times the average.
+# The Rust tests that run in the fourth tier instead, because each takes at least ten times the average.
 LONG_TESTS = Path(__file__).with_name("long-tests.txt").read_text("utf-8").split()
 WITHOUT_LONG_TESTS = tuple(word for name in LONG_TESTS for word in ("--skip", name))
 
@@ -125,7 +125,7 @@ def lint() -> list[Step]:
 
 
 def system() -> list[Step]:
-    """What is cheap and broad, and a short run of the durability suites. A long run belongs in soak.py."""
+    """What is cheap and broad, and a short run of the durability suites. A long run belongs in soak.py or full.py."""
     return [
         BUILD,
         # These mostly wait for the processes that they start.

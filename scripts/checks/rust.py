@@ -17,9 +17,9 @@ ROOT = Path(__file__).resolve().parents[2]
 TARGET = Path(os.environ.get("CARGO_TARGET_DIR") or ROOT / "target").resolve()
 JANGBU = str(TARGET / "debug/jangbu")
 SIMULATION = str(TARGET / "debug/examples/simulate")
-SCALE = str(TARGET / "soak/release/examples/scale")
+SCALE = str(TARGET / "optimised/release/examples/scale")
 # Optimised builds with test hooks have a directory of their own, so that they cannot replace the release binary.
-OPTIMISED = ("--release", f"--target-dir={TARGET / 'soak'}")
+OPTIMISED = ("--release", f"--target-dir={TARGET / 'optimised'}")
 # Selecting only some packages changes the features of dependencies and recompiles them, unless this is among them.
 ALL_FEATURES = "--package=jangbu-tools"
 
