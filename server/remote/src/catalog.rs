@@ -22,6 +22,7 @@ use uuid::Uuid;
 
 use self::admission::Verdict;
 pub use self::delta::{apply, diff};
+pub(crate) use self::newest::is_superseded;
 pub use self::newest::{newest_after, search_after, sequences};
 use crate::proto::{Chain, ChainChange, Expiry, Findings, Manifest, PartitionKey};
 use crate::{Error, Result, Store, names, points, record};
@@ -108,8 +109,8 @@ impl Catalog {
         self.chains.insert(key, Arc::new(chain));
     }
 
-    /// As [`Self::load`], for a writer that has committed version `known`. While the store has that or a later one, the time
-    /// does not depend on the number of points.
+    /// As [`Self::load`], for a writer that has committed version `known`. While the store has that or a later one, it lists
+    /// no points.
     #[boxed]
     pub async fn resume(store: &Store, known: u64) -> Result<Self> {
         if let Some(before) = known.checked_sub(1)
@@ -344,10 +345,6 @@ fn weight(chain: &Chain) -> usize {
 
 fn delta_weight(changes: &[ChainChange]) -> usize {
     REQUEST_WEIGHT + changes.iter().map(|c| c.chain.as_ref().map_or(1, weight)).sum::<usize>()
-}
-
-pub(crate) async fn is_superseded(store: &Store, sequence: u64) -> Result<bool> {
-    Ok(newest_after(store, sequence).await?.is_some())
 }
 
 pub(crate) async fn read_manifest(store: &Store, sequence: u64) -> Result<Manifest> {

@@ -1,7 +1,9 @@
 //! Finds the newest manifest. A server lists from a given name, but a directory can only be read whole, so it has a marker.
 //!
-//! Invariant: a manifest is written after a marker with its number, and the highest marker is never deleted.
-//! Older releases write no markers, so a marker counts only if it names the end of a sequence of manifests.
+//! Invariants:
+//! - A manifest is written after a marker with its number, and the highest marker is never deleted.
+//! - Only a writer that has listed the manifests relies on a marker, because a copied directory can have an outdated one.
+//! - Older releases write no markers, so a marker counts only if it names the end of a sequence of manifests.
 
 use jangbu_boxed::boxed;
 
@@ -13,22 +15,26 @@ pub async fn sequences(store: &Store) -> Result<Vec<u64>> {
     numbers(store, names::MANIFESTS, 0).await
 }
 
-/// The newest stored manifest, if it is later than `sequence`. The time does not depend on the number of earlier ones.
+/// The newest stored manifest, if it is later than `sequence`. In a directory, it reads the names of all manifests.
 #[boxed]
 pub async fn newest_after(store: &Store, sequence: u64) -> Result<Option<u64>> {
-    match marked(store).await? {
-        Some(newest) => Ok((newest > sequence).then_some(newest)),
-        None => Ok(numbers(store, names::MANIFESTS, sequence).await?.pop()),
-    }
+    Ok(numbers(store, names::MANIFESTS, sequence).await?.pop())
 }
 
-/// As [`newest_after`], but it also finds and marks a manifest that was copied into a directory without its marker.
+/// As [`newest_after`], but it marks that manifest, so that a running writer is fenced by one that was copied into its directory.
 #[boxed]
 pub async fn search_after(store: &Store, sequence: u64) -> Result<Option<u64>> {
-    let Some(newest) = numbers(store, names::MANIFESTS, sequence).await?.pop() else {
-        return Ok(None);
-    };
+    let Some(newest) = newest_after(store, sequence).await? else { return Ok(None) };
     mark(store, newest).await.map(|()| Some(newest))
+}
+
+/// Whether another writer has passed the one that has written `sequence`. The time does not depend on the number of manifests.
+#[boxed]
+pub(crate) async fn is_superseded(store: &Store, sequence: u64) -> Result<bool> {
+    match marked(store).await? {
+        Some(newest) => Ok(newest > sequence),
+        None => Ok(newest_after(store, sequence).await?.is_some()),
+    }
 }
 
 #[boxed]
@@ -73,8 +79,10 @@ mod tests {
     use jangbu_base::config::Config;
 
     use super::*;
-    use crate::Error;
     use crate::catalog::{Catalog, Update};
+    use crate::points::PointId;
+    use crate::proto::Findings;
+    use crate::{Error, findings};
 
     /// Returns the versions 1 to 6.
     async fn history(dir: &tempfile::TempDir) -> (Store, Vec<Catalog>) {
@@ -114,10 +122,26 @@ mod tests {
         let (store, _) = history(&dir).await;
         store.create(&names::manifest(9), "copied").await.unwrap();
         assert_eq!(search_after(&store, 6).await, Ok(Some(9)));
-        assert_eq!(newest_after(&store, 6).await, Ok(Some(9)));
+        assert_eq!(is_superseded(&store, 6).await, Ok(true));
         store.create(&names::manifest(10), "older release").await.unwrap();
         mark(&store, 10).await.unwrap();
         store.create(&names::manifest(11), "older release").await.unwrap();
-        assert_eq!(newest_after(&store, 10).await, Ok(Some(11)));
+        assert_eq!(is_superseded(&store, 10).await, Ok(true));
+    }
+
+    #[tokio::test]
+    async fn an_outdated_marker_hides_no_manifest_from_a_new_writer_or_a_reader() {
+        let dir = tempfile::tempdir().unwrap();
+        let (store, mut versions) = history(&dir).await;
+        let found = Findings { next_point: 7, ..Findings::default() };
+        let update = Update { findings: Some(found.clone()), ..Update::default() };
+        versions[5].commit(update).await.unwrap();
+        // A copy from version 3, which was updated without its markers after version 4 was thinned.
+        store.delete_all(&[names::manifest(4), names::marker(7)]).await.unwrap();
+        mark(&store, 3).await.unwrap();
+        assert_eq!(marked(&store).await, Ok(Some(3)));
+        assert_eq!(Catalog::resume(&store, 3).await.unwrap().sequence(), 7);
+        let points = [PointId { manifest: 3, time_ms: 0 }];
+        assert_eq!(findings::newest(&store, &points).await, Ok(found));
     }
 }
