@@ -1,7 +1,7 @@
 // Deletes the oldest records of a topic: exactly those that the preview shows.
 import { useState } from 'react';
 import { Link } from 'react-router';
-import { api, path } from '../../api/client';
+import { api, ApiError, path } from '../../api/client';
 import { usePreview } from '../../api/hooks';
 import type { TopicSummary, Trim, Trimmed, TrimmedPartition } from '../../api/types';
 import {
@@ -19,6 +19,7 @@ import {
 } from '../../components';
 import { formatNumber, formatTime, plural } from '../../lib/format';
 import { links } from '../../lib/url';
+import { losesMore } from './unread';
 
 const CHOICES = {
   time: 'Records before a time',
@@ -28,6 +29,8 @@ const CHOICES = {
 type Choice = keyof typeof CHOICES;
 
 const GROUPS_SHOWN = 10;
+const OUTDATED =
+  'groups may miss more records than the preview showed, so nothing was deleted; review it again';
 
 const COLUMNS: Column<TrimmedPartition>[] = [
   { header: 'Partition', cell: (row) => row.partition },
@@ -100,6 +103,11 @@ export function TrimDialog({ topic, onClose }: { topic: TopicSummary; onClose: (
   const offsets = shown?.partitions
     .filter((row) => row.new_start_offset > row.start_offset)
     .map((row) => ({ partition: row.partition, before_offset: row.new_start_offset }));
+  const trim = async () => {
+    const now = await send({ offsets, dry_run: true });
+    if (!shown || losesMore(now, shown)) throw new ApiError(409, 'conflict', OUTDATED);
+    return send({ offsets });
+  };
   const bind = {
     value: text,
     onChange: (event: { target: { value: string } }) => setText(event.target.value),
@@ -111,7 +119,7 @@ export function TrimDialog({ topic, onClose }: { topic: TopicSummary; onClose: (
       name={topic.name}
       submit="Delete records"
       disabled={!offsets?.length}
-      action={() => confirm(send({ offsets }))}
+      action={() => confirm(trim())}
       onSuccess={(done) => toast(`Deleted ${plural(total(done), 'record')}`)}
       onClose={onClose}
     >
