@@ -22,6 +22,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use jangbu_boxed::boxed;
+use jangbu_engine::rules::succession;
 use jangbu_engine::{Engine, KeyIndex, PartitionId, PartitionLog};
 use jangbu_panics::sync::RwLock;
 use tokio::sync::{Semaphore, watch};
@@ -29,6 +30,7 @@ use tokio::task::JoinSet;
 
 use self::delta::{Delta, Tracker, Wanted};
 pub(crate) use self::queue::Waiter;
+use crate::now_ms;
 use crate::tasks::repair::log_of;
 use jangbu_base::config::kafka::PAYLOAD_FILES;
 use jangbu_base::config::memory::Sizes;
@@ -372,9 +374,14 @@ impl Replicas {
         }
         let (engine, replica) = (self.engine.clone(), wanted.replica);
         let voters = renewal::former_voters(&wanted.partition);
-        // Clients learn this epoch from the metadata, and wait for a leader that has reached it.
+        // Clients wait for a leader that has reached the epoch in the metadata. Share groups fence any epoch below the last that
+        // they have seen, which may not have been reported.
         let announced = self.controller.image().leader(log.id()).map(|(_, term)| term);
-        let last_term = self.controller.image().last_term.max(announced.unwrap_or_default());
+        let mut last_term = self.controller.image().last_term.max(announced.unwrap_or_default());
+        if log.state().last.is_some() || self.first_members(&wanted.partition).is_none() {
+            let known = log.state().last.map_or(last_term, |last| last.term.max(last_term));
+            last_term = succession::term_after(known, succession::UNREPORTED_TERMS, now_ms());
+        }
         let resume =
             move || repaired::resume_partition((&engine, &log), replica, &voters, last_term);
         spawn_blocking(resume).await?

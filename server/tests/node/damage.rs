@@ -7,18 +7,22 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::time::Duration;
 
+use jangbu_engine::rules::succession::UNREPORTED_TERMS;
 use jangbu_engine::{EntryKind, Index, NewEntry};
-use jangbu_server::Node;
+use jangbu_server::{Config, Node};
 use kafka_protocol::messages::BrokerId;
 use kafka_protocol::messages::create_topics_request::CreatableReplicaAssignment;
 use tempfile::tempdir;
 
 use super::configs::{BROKER, set};
 use super::forming::{Plan, started, stop_all, tells};
-use super::harness::{Client, NO_SEQUENCE, batch, http_get, noise, records, start};
+use super::harness::{
+    Client, NO_SEQUENCE, batch, config, http_get, noise, records, start, start_node,
+};
 use super::metrics::whole_samples;
 use super::replication::{catch_up, create, described, leader, produce, topic, until};
 use super::restart::ready;
+use super::salvage::remove;
 use super::scrub::{configure, damage_entries, epoch, offline};
 
 const NOT_LEADER_OR_FOLLOWER: i16 = 6;
@@ -165,6 +169,24 @@ async fn a_partition_whose_end_is_damaged_takes_writes_and_can_be_deleted() {
     assert_eq!(client.produce("bad", 0, batch(&["new"], NO_SEQUENCE)).await.base_offset, 0);
     node.shutdown().await;
     start(dir.path()).await.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_repaired_sole_replica_leads_above_the_epochs_that_it_may_not_have_reported() {
+    let dir = tempdir().unwrap();
+    let node = start(dir.path()).await;
+    create(&node, topic("t", 1, 1)).await;
+    produce(std::slice::from_ref(&node), "t", "before").await;
+    node.shutdown().await;
+    let last_term = || offline(dir.path(), 1, |_, log| log.state().last.unwrap().term.0);
+    let before = last_term();
+    offline(dir.path(), 1, |engine, log| engine.delete(log.id()).unwrap());
+    remove(dir.path(), "namemeta");
+    jangbu_engine::inspect::repair(dir.path()).unwrap();
+    let node = start_node(Config { accept_loss: true, ..config(dir.path()) }).await.unwrap();
+    produce(std::slice::from_ref(&node), "t", "after").await;
+    node.shutdown().await;
+    assert!(last_term() > before + u64::from(UNREPORTED_TERMS));
 }
 
 /// Fills topics that have a replica on each node, the first of which leads, so that their batches lie in payload files or else in
