@@ -102,7 +102,7 @@ pub struct SharePartition {
     pub(super) node: Arc<Deliveries>,
     pub(super) key: Key,
     pub(super) topic: Uuid,
-    topic_name: String,
+    pub(super) topic_name: String,
     pub(super) log: Arc<Partition>,
     pub(super) epoch: i32,
     /// As of its opening. The log knows of later ones.

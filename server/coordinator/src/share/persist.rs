@@ -86,6 +86,7 @@ impl SharePartition {
                     // A deposed leader can win a load, for example after a deletion, and its log may be short.
                     self.log.linearize().await.map_err(|_| ResponseError::NotLeaderOrFollower)?;
                     let end = self.surviving_end(&state);
+                    self.report_lost(&state, end);
                     let mut inner = self.inner.lock();
                     self.check_open(&inner)?;
                     inner.window = Some(Window::load(&state, end, self.rules(&inner), self.now()));
@@ -128,6 +129,19 @@ impl SharePartition {
     fn surviving_end(&self, state: &State) -> i64 {
         let epoch = self.log.epoch_end(state.written_epoch).filter(|_| state.written_epoch > 0);
         epoch.map_or(self.log.bounds().high_watermark, |epoch| epoch.end_offset).0
+    }
+
+    fn report_lost(&self, state: &State, log_end: i64) {
+        if let records @ 1.. = Window::lost(state, log_end) {
+            jangbu_log::warn!(
+                group = self.key.group,
+                topic = self.topic_name.as_str(),
+                partition = self.key.partition,
+                records,
+                log_end,
+                "unfinished or parked records of the share group were lost with the end of the log"
+            );
+        }
     }
 
     /// Where a new group starts, by `share.auto.offset.reset`. `None` if the log cannot be searched now.

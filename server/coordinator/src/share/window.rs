@@ -158,7 +158,7 @@ pub(super) struct Window {
     next: i64,
     /// The number of offsets in `spans`.
     unfinished: u64,
-    /// Offsets that were deleted before they were finished.
+    /// Offsets that were deleted or lost before they were finished.
     overtaken: u64,
     /// What a redrive has requeued but not committed yet, oldest first.
     requeued: Vec<Requeued>,

@@ -60,7 +60,8 @@ pub(super) static FAMILIES: &[Family] = &[
     counter(
         "jangbu_share_group_overtaken_records_total",
         "Records that retention or DeleteRecords removed before the group finished them, by group \
-         and topic. Transaction markers among them count too. It survives restarts.",
+         and topic. It includes transaction markers, and unfinished or parked records at the \
+         lost end of a log. It survives restarts.",
         |from, page| {
             each(from, page, |all| all.iter().map(|it| it.overtaken).reduce(u64::saturating_add))
         },

@@ -7,7 +7,8 @@ use crate::groups::share::Parked;
 use crate::share::stats::Stats;
 
 impl Window {
-    /// Drops what lies beyond `log_end`: those records were lost, and others will take their offsets.
+    /// Drops what lies beyond `log_end`: those records were lost, and others may take their offsets. The unfinished and parked
+    /// ones count as overtaken.
     pub(in crate::share) fn load(state: &State, log_end: i64, rules: Rules, now: i64) -> Self {
         let next = state.next.min(log_end).max(0);
         let mut spans: Vec<Span> = Vec::with_capacity(state.unfinished.len());
@@ -31,7 +32,8 @@ impl Window {
         let unfinished = spans.iter().map(|span| length(&span.offsets)).sum();
         // A new or reset state is written once, so that it has an epoch by which lost records can be told.
         let version = u64::from(next != state.next || state.written_epoch == 0);
-        let (overtaken, requeued) = (state.overtaken, state.requeued.clone());
+        let overtaken = state.overtaken.saturating_add(Self::lost(state, next));
+        let requeued = state.requeued.clone();
         let mut parked = Parked::decode(&state.parked);
         parked.keep(0..next);
         Self {
@@ -45,6 +47,13 @@ impl Window {
             version,
             stats: Stats::default(),
         }
+    }
+
+    /// The number of unfinished and parked records of `state` from `log_end` on.
+    pub(in crate::share) fn lost(state: &State, log_end: i64) -> u64 {
+        let ranges = state.unfinished.iter().filter(|range| range.last >= log_end);
+        let counts = ranges.map(|it| length(&(it.first.max(log_end)..it.last.saturating_add(1))));
+        counts.fold(Parked::count_in(&state.parked, log_end), u64::saturating_add)
     }
 
     /// Without the fields that fence writes.

@@ -122,8 +122,11 @@ impl Model {
 
     fn reload(&mut self, window: &mut Window, lost: i64) {
         self.next = (self.next - lost).max(0);
-        self.parked.retain(|at| *at < self.next);
+        let lost =
+            self.parked.split_off(&self.next).len() + self.records.range(self.next..).count();
+        let overtaken = window.overtaken + lost as u64;
         *window = Window::load(&window.state(), self.next, self.rules, self.now);
+        assert_eq!(window.overtaken, overtaken, "lost records count as overtaken");
         self.change(|model, at, (count, status)| match status {
             _ if at >= model.next => Some((0, Status::Finished)),
             Status::Acquired { .. } => Some((count - 1, Status::Available)),
