@@ -23,6 +23,7 @@ pub(super) struct Positions {
 struct Group {
     name: String,
     is_queue: bool,
+    /// For a share group, the first unfinished or parked record, which can be far below its position.
     offsets: BTreeMap<i32, i64>,
     /// `None` unless it was to be restored.
     outcome: Option<Result<(), String>>,
@@ -110,28 +111,8 @@ impl Positions {
     /// Each line follows a line break.
     pub(super) fn text(&self, args: &TopicRestoreArgs, are_set: bool) -> String {
         let mut text = String::new();
-        for Group { name, is_queue, offsets, outcome } in &self.groups {
-            let mut shown: Vec<_> = offsets
-                .iter()
-                .take(SHOWN_MAX)
-                .map(|(number, offset)| format!("{number}:{offset}"))
-                .collect();
-            shown.extend(
-                (offsets.len() > SHOWN_MAX)
-                    .then(|| format!("and {} more", offsets.len() - SHOWN_MAX)),
-            );
-            let state = match outcome {
-                None => String::new(),
-                Some(Ok(())) => "; restored".to_owned(),
-                Some(Err(reason)) => format!("; NOT restored: {}", output::visible(reason)),
-            };
-            let kind = if *is_queue { "queue" } else { "group" };
-            let _ = write!(
-                text,
-                "\n{kind} {} was at partition:offset {}{state}",
-                output::visible(name),
-                shown.join(" ")
-            );
+        for group in &self.groups {
+            let _ = write!(text, "\n{}", group.line());
         }
         if let Some(gaps) = &self.gaps {
             let _ = write!(
@@ -168,6 +149,26 @@ impl Positions {
 }
 
 impl Group {
+    fn line(&self) -> String {
+        let Self { name, is_queue, offsets, outcome } = self;
+        let place = |(number, offset)| format!("{number}:{offset}");
+        let mut shown: Vec<_> = offsets.iter().take(SHOWN_MAX).map(place).collect();
+        shown.extend(
+            (offsets.len() > SHOWN_MAX).then(|| format!("and {} more", offsets.len() - SHOWN_MAX)),
+        );
+        let state = match outcome {
+            None => String::new(),
+            Some(Ok(())) => "; restored".to_owned(),
+            Some(Err(reason)) => format!("; NOT restored: {}", output::visible(reason)),
+        };
+        let (kind, relation) = match is_queue {
+            true => ("queue", "had no unfinished or parked record before"),
+            false => ("group", "was at"),
+        };
+        let (name, shown) = (output::visible(name), shown.join(" "));
+        format!("{kind} {name} {relation} partition:offset {shown}{state}")
+    }
+
     async fn restore(
         &self,
         client: &Client,
@@ -193,5 +194,22 @@ impl Group {
             } => "it has members; stop them first".to_owned(),
             error => error.to_string(),
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_offset_of_a_share_group_is_not_called_its_position() {
+        let line = |is_queue| {
+            Group { name: "g".into(), is_queue, offsets: [(0, 1)].into(), outcome: None }.line()
+        };
+        assert_eq!(line(false), "group g was at partition:offset 0:1");
+        assert_eq!(
+            line(true),
+            "queue g had no unfinished or parked record before partition:offset 0:1"
+        );
     }
 }
