@@ -9,14 +9,15 @@ use futures_util::future::BoxFuture;
 use jangbu_wire::protobuf::{self, links};
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::{
-    DescribeConfigsRequest, FetchRequest, FetchResponse, ListOffsetsRequest, ListOffsetsResponse,
-    MetadataResponse, OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse,
+    DescribeAclsRequest, DescribeConfigsRequest, FetchRequest, FetchResponse, ListOffsetsRequest,
+    ListOffsetsResponse, MetadataResponse, OffsetForLeaderEpochRequest,
+    OffsetForLeaderEpochResponse,
 };
 use kafka_protocol::protocol::StrBytes;
 use prost::Message;
 
 use crate::cluster::Scope;
-use crate::connection::Connection;
+use crate::connection::{Connection, Pending};
 use crate::{
     BrokerId, Client, Committed, Config, Error, ErrorCode, Result, Security, TopicPartition,
 };
@@ -195,13 +196,49 @@ impl Fetching {
     /// # Errors
     /// Those of the connection.
     pub fn fetch(&self, request: FetchRequest) -> BoxFuture<'_, Result<FetchResponse>> {
+        Box::pin(async move { self.submit(&request)?.response().await })
+    }
+
+    /// Also returns whether the broker enforced ACLs once it had responded. A broker handles the requests of a connection in order,
+    /// so the DescribeAcls behind the Fetch costs no round trip.
+    ///
+    /// # Errors
+    /// Those of the connection, and an unexpected error of DescribeAcls.
+    pub fn fetch_and_check(
+        &self,
+        request: FetchRequest,
+    ) -> BoxFuture<'_, Result<(FetchResponse, bool)>> {
+        const ANY: i8 = 1;
+        // The principal keeps the response short.
+        let check = DescribeAclsRequest::default()
+            .with_resource_type_filter(ANY)
+            .with_pattern_type_filter(ANY)
+            .with_principal_filter(Some(StrBytes::from_static_str("User:jangbu-link")))
+            .with_operation(ANY)
+            .with_permission_type(ANY);
         Box::pin(async move {
-            let has_ids = request.topics.iter().all(|topic| !topic.topic_id.is_nil());
-            let version = match has_ids && self.connection.supports::<FetchRequest>(FETCH_BY_ID) {
-                true => FETCH_BY_ID,
-                false => self.connection.version::<FetchRequest>()?,
-            };
-            self.connection.submit_version(&request, version, self.timeout)?.response().await
+            let version = self.connection.version::<DescribeAclsRequest>()?;
+            let fetching = self.submit(&request)?;
+            let checking = self.connection.submit_version(&check, version, self.timeout)?;
+            let (fetched, checked) = (fetching.response().await?, checking.response().await?);
+            let about = || "describe ACLs";
+            match Error::check(checked.error_code, checked.error_message.as_deref(), about) {
+                Ok(()) => Ok((fetched, true)),
+                Err(error) => match error.code() {
+                    Some(ErrorCode::SecurityDisabled) => Ok((fetched, false)),
+                    Some(ErrorCode::ClusterAuthorizationFailed) => Ok((fetched, true)),
+                    _ => Err(error),
+                },
+            }
         })
+    }
+
+    fn submit(&self, request: &FetchRequest) -> Result<Pending<FetchRequest>> {
+        let has_ids = request.topics.iter().all(|topic| !topic.topic_id.is_nil());
+        let version = match has_ids && self.connection.supports::<FetchRequest>(FETCH_BY_ID) {
+            true => FETCH_BY_ID,
+            false => self.connection.version::<FetchRequest>()?,
+        };
+        self.connection.submit_version(request, version, self.timeout)
     }
 }

@@ -20,7 +20,7 @@ use jangbu_base::protocol::proto::links::{Finding, Request, Response, State, Sta
 use jangbu_base::security::acl::{Operation, Resource};
 use jangbu_boxed::boxed;
 use jangbu_broker::access::Access;
-use jangbu_broker::topics::{self, Refusal};
+use jangbu_broker::topics::Refusal;
 use jangbu_controller::Error;
 use jangbu_controller::links::{Item, Link, Mirror, Step};
 use jangbu_wire::protobuf;
@@ -118,7 +118,9 @@ impl Links {
             return Ok(Response { group_link: link.unwrap_or_default(), ..Response::default() });
         }
         check_waivers(&request.waivers).map_err(refuse)?;
-        topics::catch_up(&self.node.broker).await;
+        if self.node.broker.controller.linearize().await.is_err() && action != Action::Describe {
+            return Err(not_yet("the cluster metadata has no quorum; see `jangbu cluster health`"));
+        }
         let stopping = || Err(not_yet("the broker is stopping"));
         let running = self.run(access, action, &request, shown.as_deref());
         self.node.broker.draining.run_until_cancelled(running).await.unwrap_or_else(stopping)

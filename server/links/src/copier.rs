@@ -29,6 +29,7 @@ use tokio_util::sync::CancellationToken;
 
 pub(crate) use self::schemas::SchemaGate;
 use crate::fetcher::{Fetched, Slot, Target};
+use crate::follow::enforcement::SOURCE_SECURED;
 use crate::layout::{self, Bound, Layout, Leader, Place, topic_name};
 use crate::progress::Progress;
 use crate::runner::Runner;
@@ -140,6 +141,12 @@ impl Copier {
             if self.runner.is_paused() {
                 // The runner stops its copiers only a moment later.
                 return Err(Stop::Retry("the link is paused".to_owned()));
+            }
+            if fetched.is_guarded {
+                // Its memory is released first, because that may take long.
+                drop(fetched);
+                self.runner.begin_enforcement().await?;
+                return Err(Stop::Retry(SOURCE_SECURED.to_owned()));
             }
             if fetched.error_code == ResponseError::OffsetOutOfRange.code() {
                 cursor.position = self.start_of_source(&layout, &cursor).await?;

@@ -55,6 +55,8 @@ pub(crate) struct Fetched {
     pub(crate) log_start: i64,
     /// When the source had these bounds.
     pub(crate) at: Option<Instant>,
+    /// The source enforced ACLs, and this cluster may have been open. The records must not be stored.
+    pub(crate) is_guarded: bool,
     pub(crate) _memory: Option<Arc<OwnedSemaphorePermit>>,
 }
 
@@ -161,8 +163,15 @@ impl Fetcher {
     }
 
     /// Runs until the connection or the session fails. The source may have restarted then, so every partition gets the error.
-    pub(crate) async fn run(&self, source: &dyn Source, broker: i32, budget: &Budget) {
-        let served = async { self.serve(&*source.open(broker).await?, budget).await };
+    /// While this cluster `is_open`, each fetch also checks whether the broker enforces ACLs.
+    pub(crate) async fn run(
+        &self,
+        source: &dyn Source,
+        broker: i32,
+        budget: &Budget,
+        is_open: impl Fn() -> bool,
+    ) {
+        let served = async move { self.serve(&*source.open(broker).await?, budget, is_open).await };
         let failure = served.await.err().unwrap_or_else(|| "the connection was idle".to_owned());
         let mut state = self.state.lock();
         for want in std::mem::take(&mut state.wants).into_values() {
@@ -171,7 +180,12 @@ impl Fetcher {
         state.failure = Some(failure);
     }
 
-    async fn serve(&self, connection: &dyn Connection, budget: &Budget) -> Result<()> {
+    async fn serve(
+        &self,
+        connection: &dyn Connection,
+        budget: &Budget,
+        is_open: impl Fn() -> bool,
+    ) -> Result<()> {
         let mut session = Session::default();
         loop {
             if timeout(IDLE, self.until(|state| !state.wants.is_empty())).await.is_err() {
@@ -185,8 +199,12 @@ impl Fetcher {
             let request = self.request(&mut session, budget);
             let (sent, asked) = (Instant::now(), request.max_bytes.unsigned_abs() as usize);
             let due = sent + Duration::from_millis(request.max_wait_ms.unsigned_abs().into());
-            let response = connection.fetch(request).await;
-            let response = response.inspect_err(|_| budget.adapt(asked, 0, sent.elapsed()))?;
+            let response = match is_open() {
+                true => connection.fetch_and_check(request).await,
+                false => connection.fetch(request).await.map(|response| (response, false)),
+            };
+            let (response, is_guarded) =
+                response.inspect_err(|_| budget.adapt(asked, 0, sent.elapsed()))?;
             // A later response has spent the time on its way, or while this node was stalled.
             let written = Instant::now().min(due);
             if let Some(error) = ResponseError::try_from_code(response.error_code) {
@@ -205,8 +223,8 @@ impl Fetcher {
                 if state.wants.get(&key).is_some_and(|want| want.ticket == ticket)
                     && let Some(want) = state.wants.remove(&key)
                 {
-                    let fetched = Fetched { at: Some(written), _memory: memory.clone(), ..fetched };
-                    let _ = want.reply.send(Ok(fetched));
+                    let (at, _memory) = (Some(written), memory.clone());
+                    let _ = want.reply.send(Ok(Fetched { at, is_guarded, _memory, ..fetched }));
                     state.returning.insert(key.clone());
                     state.changed.insert(key);
                 }
@@ -300,7 +318,7 @@ mod tests {
         let mut slot = Slot::new(Arc::clone(&fetcher), target);
         let fetched = tokio::select! {
             fetched = slot.fetch(0) => fetched.unwrap(),
-            _ = fetcher.serve(&network, budget) => return None,
+            _ = fetcher.serve(&network, budget, || false) => return None,
         };
         assert_eq!(fetched.at, Some(fetcher.contact.lock().at));
         Some(fetched)

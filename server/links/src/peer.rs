@@ -37,7 +37,7 @@ impl Links {
             Kind::Report(asked) => runner(&asked.name)?.report(&asked.topics),
             Kind::Check(spec) => with(check(&self.node.broker, spec).await?.findings),
             Kind::CheckGroups(asked) => self.draft(asked).check_draft_groups().await?,
-            Kind::SettleGroups(asked) => runner(&asked.name)?.settle_groups(asked).await?,
+            Kind::SettleGroups(asked) => runner(&asked.name)?.settle_here(asked).await?,
             Kind::FollowGroups(asked) => runner(&asked.name)?.review_here().await,
             Kind::CompareCuts(asked) => runner(&asked.name)?.compare_cuts().await?,
             Kind::CopyGroups(asked) => runner(&asked.name)?.copy_final_positions(asked).await?,

@@ -16,7 +16,7 @@ use jangbu_schemas::frame::Tag;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 
-use crate::source::Result;
+use crate::source::{Result, Source};
 
 /// The result of one round of [`follow`].
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -49,6 +49,8 @@ pub(crate) struct Options {
     pub(crate) is_dry: bool,
     /// The subjects of promoted topics, whose live versions are neither deleted nor replaced.
     pub(crate) lasting: BTreeSet<String>,
+    /// Nothing is written if this source enforces ACLs once its registry has been read.
+    pub(crate) open_source: Option<Arc<dyn Source>>,
 }
 
 /// Makes `target`, which must be a link's own registry, follow `source`. No id stops resolving or changes its meaning.

@@ -21,6 +21,7 @@ use crate::Node;
 use crate::copier::{Copier, SchemaGate};
 use crate::fetcher::{Budget, Fetcher};
 use crate::follow::Following;
+use crate::follow::enforcement::Exposure;
 use crate::leaders::Leaders;
 use crate::progress::Progress;
 use crate::source::{self, Result, Source};
@@ -68,6 +69,7 @@ pub(crate) struct Runner {
     pub(crate) following: Following,
     pub(crate) leaders: Leaders,
     pub(crate) schemas: SchemaGate,
+    pub(crate) exposure: Exposure,
     source: tokio::sync::Mutex<Option<Arc<dyn Source>>>,
     /// Of the credentials file that `source` was made from.
     credentials_modified: Mutex<Option<SystemTime>>,
@@ -83,6 +85,7 @@ impl Runner {
         Self {
             is_draft: true,
             stop: node.broker.draining.child_token(),
+            exposure: Exposure::of(&node.broker),
             node,
             link,
             budget,
@@ -227,7 +230,7 @@ impl Runner {
             let (fetcher, runner) = (Arc::new(Fetcher::new()), Arc::clone(self));
             let running = Arc::clone(&fetcher);
             self.spawn(self.stop.clone(), async move {
-                running.run(&*source, broker, &runner.budget).await
+                running.run(&*source, broker, &runner.budget, || runner.is_open()).await
             });
             fetcher
         };

@@ -118,6 +118,11 @@ pub trait Source: Send + Sync {
 pub trait Connection: Send + Sync {
     /// The request has each topic's name and id. The response has either.
     async fn fetch(&self, request: FetchRequest) -> Result<FetchResponse>;
+
+    /// Also returns whether the broker enforced ACLs once it had responded. A model has none.
+    async fn fetch_and_check(&self, request: FetchRequest) -> Result<(FetchResponse, bool)> {
+        Ok((self.fetch(request).await?, false))
+    }
 }
 
 #[derive(Debug, Clone)]

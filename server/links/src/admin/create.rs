@@ -112,7 +112,15 @@ impl Links {
         let (broker, spec) = (&self.node.broker, &request.spec.clone().unwrap_or_default());
         let others = peer::call_each(broker, Kind::Check(spec.clone()), peer::CHECK_TIMEOUT * 2);
         let (own, others) = tokio::join!(peer::check(broker, spec), others);
-        let unusable = |reason| refuse(format!("cannot use the source: {reason}"));
+        let unusable = |reason: String| {
+            let is_unnamed = spec.credentials.is_empty() && !reason.contains("(--credentials)");
+            let advice = if is_unnamed {
+                "; a secured source needs credentials (--credentials)"
+            } else {
+                ""
+            };
+            refuse(format!("cannot use the source: {reason}{advice}"))
+        };
         let mut checked = own.map_err(unusable)?;
         for other in others.into_values() {
             checked.findings.extend(other.map_err(unusable)?.findings);

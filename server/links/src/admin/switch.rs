@@ -77,6 +77,7 @@ impl Runner {
                 format!("the failover aborts the open transactions in {}", it.name)
             };
             warnings.extend(open.take(NAMED_MAX).map(aborts));
+            warnings.extend(timeout(QUIET, self.access_warnings(&[])).await.unwrap_or_default());
             status.findings = findings.clone();
             return Ok(Response { links: vec![status], warnings, findings, ..Response::default() });
         }
@@ -124,7 +125,7 @@ impl Runner {
         &self,
         request: &Request,
     ) -> (PeerResponse, Option<String>) {
-        let (kind, own) = (Kind::SettleGroups(request.clone()), self.settle_groups(request));
+        let (kind, own) = (Kind::SettleGroups(request.clone()), self.settle_here(request));
         let (mut sum, mut failure) = (PeerResponse::default(), None);
         for response in peer::call_all(self.broker(), kind, SETTLE_TIMEOUT, own).await {
             let Ok(response) = response.map_err(|reason| failure = Some(reason)) else { continue };
@@ -135,6 +136,17 @@ impl Runner {
             }
         }
         (sum, failure)
+    }
+
+    /// This node's part of that. Before a failover it reads the source's ends, which the cuts record. Only fetches keep them current.
+    pub(crate) async fn settle_here(&self, request: &Request) -> Result<PeerResponse, String> {
+        let ends = async {
+            if request.action() == Action::FailOver {
+                let limit = if self.is_paused() { QUIET } else { LAST_LOOK };
+                let _ = timeout(limit, self.follow_part(Part::Ends)).await;
+            }
+        };
+        tokio::join!(self.settle_groups(request), ends).0
     }
 
     /// A link without schemas only tries: its source may have assigned its first ids since the last round.

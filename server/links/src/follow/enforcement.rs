@@ -3,15 +3,50 @@
 //! A link is refused if this cluster would not enforce ACLs as the source does. If the source begins to enforce them later, this
 //! cluster does too. Only `--disable-acls` prevents both.
 //!
+//! Invariant: while a node of this cluster may be open, a record or schema is stored only if the source still enforced no ACLs after
+//! it was read. A check of each connection is not enough, because a running jangbu node can begin to enforce.
+//!
 //! Not here: copying the ACLs (`acls.rs`).
 
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
 use jangbu_base::protocol::link_findings::{Cause, Severity, finding, with_severity};
+use jangbu_base::protocol::proto::links::peer_request::Kind;
 use jangbu_base::protocol::proto::links::{Finding, GroupsClaims, Spec};
+use jangbu_base::protocol::version;
 use jangbu_broker::Broker;
 use jangbu_controller::access::Change;
 
+use crate::peer;
 use crate::runner::Runner;
 use crate::source::{Result, Source};
+
+/// Why what was read is not stored.
+pub(crate) const SOURCE_SECURED: &str = "the source has begun to enforce ACLs";
+const PEER_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Whether other nodes may not have applied the rules that this one has.
+pub(crate) struct Exposure {
+    was_open: AtomicBool,
+    /// Held while enforcement begins, so that the copiers share one attempt.
+    closing: tokio::sync::Mutex<()>,
+}
+
+impl Exposure {
+    pub(crate) fn of(broker: &Broker) -> Self {
+        Self { was_open: open_broker(broker).is_some().into(), closing: Default::default() }
+    }
+}
+
+/// A broker that need not enforce ACLs. Until an upgrade is final, a node knows only its own settings.
+fn open_broker(broker: &Broker) -> Option<i32> {
+    let image = broker.controller.image();
+    if image.metadata_version < version::CURRENT {
+        return (!broker.security.config.authorize).then(|| broker.id());
+    }
+    image.brokers.keys().copied().find(|id| !image.binds(*id))
+}
 
 fn weaker(detail: &str, remedy: &str) -> Finding {
     finding(Cause::WeakerEnforcement, "", detail, remedy)
@@ -73,6 +108,34 @@ async fn differences(
 }
 
 impl Runner {
+    /// Whether a node may serve copies to anyone, although the operator has not disabled ACLs.
+    pub(crate) fn is_open(&self) -> bool {
+        let was_open = self.exposure.was_open.load(Ordering::Acquire);
+        !is_disabled(self.broker()) && (was_open || open_broker(self.broker()).is_some())
+    }
+
+    /// For a source that enforces ACLs. Returns once every live node of this cluster does too.
+    pub(crate) async fn begin_enforcement(&self) -> Result<()> {
+        let (broker, _closing) = (self.broker(), self.exposure.closing.lock().await);
+        if !self.is_open() {
+            return Ok(());
+        } else if self.is_ended() {
+            return Err(SOURCE_SECURED.to_owned());
+        }
+        let failed =
+            |reason: String| format!("{SOURCE_SECURED}, but this cluster cannot: {reason}");
+        let changed = broker.controller.change_access_rules(Change::Inherit, None).await;
+        changed.map_err(|error| failed(error.to_string()))?;
+        if let Some(id) = open_broker(broker) {
+            return Err(failed(format!("restart broker {id} with ACLs enforced (--authorize)")));
+        }
+        // A node catches up with the metadata before it serves this request.
+        let responses = peer::call_each(broker, Kind::SettleGroups(self.request()), PEER_TIMEOUT);
+        responses.await.into_values().try_for_each(|it| it.map(drop)).map_err(failed)?;
+        self.exposure.was_open.store(false, Ordering::Release);
+        Ok(())
+    }
+
     /// Adopts the rules of a source that enforces ACLs. Returns what still differs.
     pub(super) async fn follow_enforcement(&self, has_group_acls: bool) -> Result<Vec<Finding>> {
         let (broker, source) = (self.broker(), self.source().await?);

@@ -53,6 +53,10 @@ impl Runner {
     /// For a draft, it only compares the registries.
     pub(crate) async fn copy_schemas(&self) -> Result<Copied> {
         let source = self.checked_source().await?;
+        let is_open = || !self.is_draft() && self.is_open();
+        if is_open() && source.enforces_acls().await? {
+            self.begin_enforcement().await?;
+        }
         let is_alone =
             self.broker().controller.image().schema_links().all(|(name, _)| name == self.link.name);
         let kept = self.kept_subjects().filter(|_| is_alone);
@@ -61,6 +65,7 @@ impl Runner {
         let options = Options {
             is_dry: self.is_draft(),
             lasting: promoted.iter().flat_map(subjects).collect(),
+            open_source: is_open().then(|| Arc::clone(&source)),
         };
         let copied = async {
             let Some(source) = source.find_registry().await? else { return Ok(Copied::default()) };

@@ -8,7 +8,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use anyhow::Context;
+use anyhow::{Context, ensure};
 use jangbu_client_core::schema::{Reference, Registry, Settings, SubjectVersion};
 use jangbu_external::schemas::catalog::{
     Catalog, Meanings, holding_place, is_holding, refers_to_holding,
@@ -22,6 +22,7 @@ use serde_json::{Value, json};
 
 use super::side::Side;
 use super::{Copied, Options, Skipped};
+use crate::follow::enforcement::SOURCE_SECURED;
 
 /// Stands for the registry itself in [`Copied::skipped`].
 const GLOBAL: &str = "(global)";
@@ -37,7 +38,7 @@ pub(super) async fn run(
     source: &Registry,
     target: &Registry,
     source_owns: &dyn Fn(&str) -> bool,
-    Options { is_dry, lasting }: &Options,
+    Options { is_dry, lasting, open_source }: &Options,
 ) -> anyhow::Result<Copied> {
     // The target first, so that a subject which another node has just copied does not look like its own.
     let mut target = Side::list(target, "target").await?;
@@ -55,6 +56,9 @@ pub(super) async fn run(
     // Each context has its own ids, which mean nothing here.
     let names = names.filter(|name| context::of(name).is_empty());
     source.read(names.cloned().collect::<BTreeSet<_>>().into_iter().collect()).await?;
+    if let Some(cluster) = open_source {
+        ensure!(!cluster.enforces_acls().await.map_err(anyhow::Error::msg)?, SOURCE_SECURED);
+    }
 
     let is_kept = |name: &&String| !is_holding(name) && !source_owns(name);
     let present =

@@ -291,4 +291,8 @@ impl Connection for Fetching {
     async fn fetch(&self, request: FetchRequest) -> Result<FetchResponse> {
         Fetching::fetch(self, request).await.map_err(explain)
     }
+
+    async fn fetch_and_check(&self, request: FetchRequest) -> Result<(FetchResponse, bool)> {
+        Fetching::fetch_and_check(self, request).await.map_err(explain)
+    }
 }

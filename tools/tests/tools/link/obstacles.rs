@@ -10,6 +10,7 @@ use jangbu_client::{Acknowledgement, Record, ShareConfig};
 use serde_json::{Value, json};
 
 use super::side::{AUTHORIZE, Side, block_on, lasting, names};
+use crate::harness::until;
 
 /// The status and the body of the response to a change of the link.
 fn patch(side: &Side, body: &Value) -> (u16, Value) {
@@ -127,6 +128,38 @@ fn a_standby_that_opens_more_resources_than_its_source_is_refused() {
     new.refuses(&closed.link(""), 1, "without --allow-everyone-if-no-acl");
     new.link_to(&open);
     assert_eq!(names(&new.check()), [""; 0]);
+}
+
+#[test]
+fn an_open_standby_never_serves_what_its_source_accepted_after_it_was_secured() {
+    let secure = |side: &mut Side| {
+        side.0.flags = AUTHORIZE.map(str::to_owned).into();
+        side.crash();
+    };
+    let (mut old, mut new) = (Side::start(&[]), Side::start(&[]));
+    old.put("produce orders", "open\n");
+    new.link_to(&old);
+    new.shows("orders", "open\n");
+    new.ok("link pause old");
+    secure(&mut old);
+    old.put("produce orders", "secret\n");
+    old.put("schema register secret-value - --type avro", r#""long""#);
+    // The standby may refuse this client before it responds.
+    new.feed("link resume old", "");
+    until("the standby enforces ACLs", || {
+        let paths = ["/registry/subjects", "/api/v1/topics/orders/records?last=2"];
+        let served = paths.map(|path| new.0.node(0).get(path)).concat();
+        assert!(!served.contains("secret"), "{served}");
+        served.contains(" 401 ").then_some(())
+    });
+    secure(&mut new);
+    new.shows("orders", "open\nsecret\n");
+}
+
+#[test]
+fn a_link_without_credentials_names_the_flag_if_its_source_refuses_it() {
+    let old = Side::start(&["--http-auth", "required"]);
+    Side::start(&[]).refuses(&old.link(""), 1, "(--credentials)");
 }
 
 #[test]

@@ -64,7 +64,7 @@ fn the_lag_and_the_list_survive_a_restart_without_the_source() {
 }
 
 #[test]
-fn the_lag_keeps_growing_without_a_metadata_quorum() {
+fn without_a_metadata_quorum_the_lag_keeps_growing_and_a_dry_run_fails() {
     let (old, mut new) = (Side::start(&[]), Side(Cluster::start(3, &[])));
     old.put("produce orders", "a\n");
     new.link_to(&old);
@@ -74,6 +74,10 @@ fn the_lag_keeps_growing_without_a_metadata_quorum() {
     new.0.kill(2);
     // Beyond the age at which a node trusts the stored checkpoint.
     until("the lag grows", || (new.status()["lag_seconds"].as_f64()? >= 16.0).then_some(()));
+    for action in ["promote", "failover"] {
+        let output = new.feed(&format!("link {action} old --dry-run --timeout 1ms"), "");
+        assert!(!output.status.success() && all_text(&output).contains("no quorum"), "{output:?}");
+    }
 }
 
 #[test]
@@ -124,6 +128,27 @@ fn a_failover_does_not_vouch_for_the_end_of_a_source_that_has_just_frozen() {
     let row = cuts.lines().find(|line| line.starts_with("orders")).unwrap();
     assert!(row.trim_end().ends_with("unknown"), "{cuts}");
     new.refuses("link resume old", 1, "link old");
+}
+
+#[test]
+fn the_failover_of_a_paused_link_records_the_end_that_the_source_has_then() {
+    let (old, new) = (Side::start(&[]), Side::start(&[]));
+    old.put("produce orders", "a\n");
+    new.link_to(&old);
+    new.shows("orders", "a\n");
+    new.ok("link pause old");
+    old.put("produce orders", "b\nc\n");
+    new.fail_over("");
+    new.lists("uncopied-records:orders");
+    assert!(find(&new.check(), "stranded-records").is_none());
+}
+
+#[test]
+fn the_dry_run_of_a_failover_lists_the_users_that_the_standby_lacks() {
+    let (old, new) = (Side::start(&[]), Side::start(&[]));
+    new.link_to(&old);
+    old.put("user create ada --new-password-file -", "open-sesame");
+    assert!(new.put("link failover old --dry-run", "").contains("`jangbu user create`: ada"));
 }
 
 #[test]

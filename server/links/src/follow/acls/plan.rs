@@ -6,7 +6,7 @@
 //! - A denial arrives before the grants that it limits, and stays while one of them stays that was handed over.
 //! - An ACL that the applications of promoted topics need belongs to this cluster. The link neither deletes it nor creates it again.
 //! - A grant on a mirror is the source's or an administrator's, or else it is listed.
-//! - A new copy of a grant opens none of this cluster's own topics, or else it is listed.
+//! - A new copy of a grant opens none of this cluster's own topics, or else it is listed. What a withheld grant covers is still closed.
 //! - The denial with which an operator stops the source's producers is listed, and not copied.
 
 #[cfg(test)]
@@ -22,6 +22,9 @@ use jangbu_base::security::acl::{Acl, Operation, PatternType, Permission, Resour
 use jangbu_broker::topics::mirror::administers;
 
 use super::overlap::{Index, is_one_user, is_single, stem};
+
+/// The principal of a [`placeholder`].
+const WITHHELD: &str = "User:jangbu-withheld-grant";
 
 pub(super) struct Sides<'a> {
     pub(super) spec: &'a Spec,
@@ -97,6 +100,18 @@ fn denies_writes(acl: &Acl) -> bool {
 
 fn stops_producers(acl: &Acl) -> bool {
     denies_writes(acl) && acl.principal == "User:*" && acl.host == "*"
+}
+
+/// An ACL that allows nothing, but closes the topics of `grant` where a topic without ACLs is open to everyone.
+fn placeholder(grant: &Acl) -> Acl {
+    let (principal, host) = (WITHHELD.to_owned(), "*".to_owned());
+    Acl {
+        principal,
+        host,
+        operation: Operation::Delete,
+        permission: Permission::Deny,
+        ..grant.clone()
+    }
 }
 
 /// Whether `rule` applies to every client and operation of `grant`.
@@ -279,24 +294,26 @@ impl Sides<'_> {
             let detail = format!("of the source would also open this cluster's own topic {name}");
             let remedy = "deny that access here, or narrow the ACL on the source";
             plan.list(Cause::LocalGrant, acl, &detail, remedy);
-            // Where no ACL means no limit, a mirror without the grant would be open to everyone.
-            if !self.allows_if_no_acl
-                && !is_waived(&self.waivers, Cause::LocalGrant, &acl.principal)
-            {
+            if !is_waived(&self.waivers, Cause::LocalGrant, &acl.principal) {
                 withheld.insert(acl);
             }
         }
-        plan.create.retain(|acl| !withheld.contains(acl));
+        let placeholders =
+            withheld.iter().filter(|_| self.allows_if_no_acl).map(|it| placeholder(it));
+        let placeholders = BTreeSet::from_iter(placeholders);
+        plan.delete.retain(|acl| !placeholders.contains(acl));
+        plan.create.extend(placeholders);
+        let exists = |acl: &Acl| acl.principal == WITHHELD && self.local.contains(acl);
+        plan.create.retain(|acl| !withheld.contains(acl) && !exists(acl));
     }
 
-    /// An own topic on which none of `rules` already allows or denies what `grant` allows.
+    /// An own topic that is closed now, and on which none of `rules` already allows or denies what `grant` allows.
     fn opened_by<'a>(&'a self, grant: &'a Acl, rules: &[&Acl]) -> Option<&'a String> {
         covered(grant, &self.own_topics).find(|name| {
             let is_on_topic =
-                |acl: &&&Acl| acl.resource_type == ResourceType::Topic && acl.covers(name);
-            let mut own = rules.iter().filter(is_on_topic).peekable();
-            let is_open = self.allows_if_no_acl && own.peek().is_none();
-            !is_open && !own.any(|rule| decides(rule, grant))
+                |acl: &Acl| acl.resource_type == ResourceType::Topic && acl.covers(name);
+            let is_open = self.allows_if_no_acl && !self.local.iter().any(is_on_topic);
+            !is_open && !rules.iter().any(|rule| is_on_topic(rule) && decides(rule, grant))
         })
     }
 

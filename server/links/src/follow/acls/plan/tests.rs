@@ -129,6 +129,28 @@ fn a_cluster_that_anyone_may_alter_is_listed_if_the_source_is_guarded() {
     assert_eq!(round(&mut sides), 0);
 }
 
+#[test]
+fn a_withheld_grant_opens_no_own_topic_and_leaves_no_mirror_without_an_acl() {
+    let spec = Spec::default();
+    let [wide, own] = [("eve", "a*"), ("ada", "a-own")]
+        .map(|(user, name)| grant(user, ResourceType::Topic, name));
+    let mut sides = sides(&spec, std::slice::from_ref(&wide));
+    sides.allows_if_no_acl = true;
+    sides.own_topics.insert(own.name.clone());
+    assert_eq!(sides.plan().create, std::slice::from_ref(&wide), "the own topic is open already");
+
+    sides.local.insert(own.clone());
+    assert_eq!([round(&mut sides), round(&mut sides)], [1, 1]);
+    assert_eq!(sides.local, [own.clone(), placeholder(&wide)].into());
+    let Plan { create, delete, .. } = sides.plan();
+    assert!(create.is_empty() && delete.is_empty(), "{create:?} {delete:?}");
+
+    let denial = Acl { permission: Permission::Deny, ..grant("eve", ResourceType::Topic, "a-own") };
+    sides.local.insert(denial.clone());
+    assert_eq!(round(&mut sides), 0);
+    assert_eq!(sides.local, [own, denial, wide].into());
+}
+
 proptest! {
     /// Steps grant and revoke on the active cluster, follow, or fail over and reverse.
     #[test]
