@@ -45,7 +45,7 @@ pub fn of_cluster<'a>(
             Some(urls) => with_schemes(urls, security.uses_tls()),
             None => match discover(client, &[], security).await {
                 Err(error) if error.is::<NotServed>() => return Ok(None),
-                urls => urls.context("cannot find the schema registry")?,
+                urls => urls.context("cannot find the schema registry; specify its URL (--registry, or --source-registry and --target-registry of compare)")?,
             },
         };
         Ok(Some(Registry::with_security(RegistryConfig::for_urls(&urls), security.clone())?))
