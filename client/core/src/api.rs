@@ -1,7 +1,7 @@
 //! The requests this client sends, each with the newest version it was written for and its response's layout.
 //!
 //! Produce and Fetch stop at 12, because later ones name topics by id; a caller that has the ids asks for Fetch 13 to 16.
-//! The same holds for OffsetCommit 9 and 10.
+//! The same holds for OffsetCommit 9 and 10, and for TxnOffsetCommit 5 and 6.
 //! FindCoordinator stops at 3 and OffsetFetch at 7, because later ones ask about several groups at a time. AddPartitionsToTxn
 //! stops at 3, because later ones are for brokers.
 

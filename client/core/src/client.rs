@@ -100,7 +100,8 @@ impl Client {
         Self { settings: Some(Arc::new(settings.clone())), ..self }
     }
 
-    /// Whether the cluster can be reached. It does not wait, so a health route can call it.
+    /// Whether the cluster can be reached. It does not wait, so a health route can call it. One broker that responds is enough,
+    /// even if the cluster has no quorum and accepts no writes.
     ///
     /// From the first call on, a client that has had no response for 2 s sends a small request, to notice outages while idle.
     pub fn status(&self) -> ConnectionState {

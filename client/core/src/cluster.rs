@@ -426,7 +426,7 @@ impl Cluster {
     }
 }
 
-fn metadata_request(scope: Scope<'_>) -> MetadataRequest {
+pub(crate) fn metadata_request(scope: Scope<'_>) -> MetadataRequest {
     let named = |name: &str| {
         let name = TopicName(StrBytes::from_string(name.to_owned()));
         MetadataRequestTopic::default().with_name(Some(name))

@@ -349,11 +349,6 @@ impl Connection {
         )
     }
 
-    /// The same in `version_max` or an older version.
-    pub(crate) fn submit_up_to<R: Api>(&self, request: &R, version_max: i16) -> Result<Pending<R>> {
-        self.submit_version(request, self.version::<R>()?.min(version_max), self.request_timeout)
-    }
-
     /// The same for a request whose body is already encoded in `version`.
     pub(crate) fn submit_pieces<R: Api>(
         &self,

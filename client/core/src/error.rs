@@ -307,6 +307,12 @@ impl Error {
         Self::Broker { about: Box::new(about.into()), code, message: None }
     }
 
+    /// The refusal of an offset that was read from an earlier topic of its name.
+    pub(crate) fn recreated(about: About) -> Self {
+        let message = Some("the topic was deleted and created again".into());
+        Self::Broker { about: Box::new(about), code: ErrorCode::UnknownTopicId, message }
+    }
+
     pub(crate) fn unreachable(address: &str, reason: impl ToString) -> Self {
         Self::Unreachable { about: None, brokers: address.to_owned(), reason: reason.to_string() }
     }

@@ -25,7 +25,7 @@ const TICK: Duration = Duration::from_millis(500);
 pub enum ConnectionState {
     /// The first attempt of a [lazy](crate::Client::lazy) client has not ended.
     Connecting,
-    /// At least one broker responds.
+    /// At least one broker responds. The cluster may still lack a quorum.
     Connected,
     /// No broker responds, or the login is refused. The client keeps trying.
     #[non_exhaustive]

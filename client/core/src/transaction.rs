@@ -11,6 +11,7 @@
 mod config;
 mod coordinator;
 mod error;
+mod offsets;
 mod requests;
 
 use std::collections::BTreeMap;
@@ -249,15 +250,13 @@ impl TransactionalProducer {
             Some((place.clone(), (metadata.trackers.get(place)?.clone(), *offset)))
         }));
         let id = coordinator.transactional_id();
-        let request = requests::offsets_request(id, identity, offsets, metadata);
-        let (offsets, metadata) = (offsets.clone(), metadata.clone());
+        let request = offsets::request(id, identity, offsets, metadata);
         Task::spawn(async move {
             if is_lost {
                 // Without a generation, the coordinator would accept the offsets unchecked.
                 let about = group.about("commit offsets for");
                 return Err(Error::refused(about, ErrorCode::UnknownMemberId));
             }
-            metadata.check_topics(&coordinator.cluster, &offsets).await?;
             if protocol == TransactionProtocol::V1 {
                 coordinator.add_offsets(identity, &group).await?;
             }

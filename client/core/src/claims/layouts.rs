@@ -694,6 +694,7 @@ pub(crate) static TXN_OFFSET_COMMIT: Response = Response { flexible: 3, tagged_h
     field("throttle_time_ms", INT32),
     field("topics", Array(&Struct(&layout(&[
         field("name", String).until(5),
+        field("topic_id", UUID).since(6),
         field("partitions", Array(&Struct(&layout(&[
             field("partition_index", INT32),
             field("error_code", INT16),

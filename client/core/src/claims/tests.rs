@@ -120,7 +120,7 @@ fn every() -> Vec<(Case, i16)> {
         case::<DescribeTransactionsRequest>,
         case::<EndTxnRequest>,
         case::<ListTransactionsRequest>,
-        case::<TxnOffsetCommitRequest>,
+        || Case { versions: 0..=6, ..case::<TxnOffsetCommitRequest>() },
         case::<WriteTxnMarkersRequest>,
         case::<AlterUserScramCredentialsRequest>,
         case::<AlterClientQuotasRequest>,

@@ -52,6 +52,8 @@ pub(super) enum Reason {
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Target {
     Offset(i64),
+    /// An offset of the topic that has been read, even if another one has its name by now.
+    Rewind(i64),
     Position(Position),
 }
 
@@ -72,7 +74,7 @@ pub(super) struct Assigned {
     pub(super) doubted_since: Option<tokio::time::Instant>,
     /// The log has lost the record before `next`, and it is not known how many more.
     pub(super) is_truncated: bool,
-    /// The topic id with which a fetch first succeeded; nil until then.
+    /// The id of the topic that a group assigned, or with which a fetch first succeeded; nil until then.
     pub(super) topic_id: Uuid,
     /// The leader does not know that id.
     pub(super) is_id_refused: bool,
@@ -105,7 +107,7 @@ pub(super) struct Assigned {
 impl Assigned {
     pub(super) fn new(target: Target) -> Self {
         let (offset, start) = match target {
-            Target::Offset(offset) => (offset, Start::At),
+            Target::Offset(offset) | Target::Rewind(offset) => (offset, Start::At),
             Target::Position(at) => (-1, Start::LookUp(at)),
         };
         Self {
@@ -358,13 +360,13 @@ impl Consumer {
         let Some(assigned) = self.assigned.get_mut(place) else {
             return self.refuse("seek in", place, UNASSIGNED);
         };
-        if assigned.is_id_refused {
+        if assigned.is_id_refused && !matches!(target, Target::Rewind(_)) {
             // The target is meant for the topic that has the name now.
             let (paused, reason) = (assigned.paused, Reason::Seek);
             return self.add(place.clone(), Assigned { paused, reason, ..Assigned::new(target) });
         }
         match target {
-            Target::Offset(offset) => assigned.seek(offset),
+            Target::Offset(offset) | Target::Rewind(offset) => assigned.seek(offset),
             Target::Position(at) => {
                 (assigned.start, assigned.reason) = (Start::LookUp(at), Reason::Seek);
             }
@@ -383,8 +385,10 @@ impl Consumer {
     }
 
     /// Stops returning and fetching a partition's records. Those that are buffered are kept for [`Consumer::resume`]. The
-    /// partition stays assigned; a rebalance that revokes it ends the pause, as every eager one does. If it is not assigned, the next poll, commit or
-    /// close fails.
+    /// partition stays assigned. If it is not assigned, the next poll, commit or close fails.
+    ///
+    /// As in Kafka's Java client, a revocation ends the pause. Every eager rebalance revokes all partitions, and the consumer
+    /// protocol revokes those of a deleted topic. To pause them again, use [`NewAssignment::pause`](crate::NewAssignment::pause).
     pub fn pause(&mut self, topic: &str, partition: i32) {
         let place = TopicPartition::new(topic, partition);
         if !self.assigned.contains_key(&place) {

@@ -321,7 +321,7 @@ impl Consumer {
         let first = assigned.tracker.lock().committable(assigned.position);
         if first < assigned.position && assigned.start == Start::At {
             assigned.tracker.lock().hold(first, Instant::now());
-            self.move_to(place, Target::Offset(first));
+            self.move_to(place, Target::Rewind(first));
         }
     }
 }

@@ -32,7 +32,7 @@ pub(crate) struct Coordinator {
     /// The transactional id or the group id.
     pub(crate) key: StrBytes,
     key_type: i8,
-    route: Arc<Route>,
+    pub(super) route: Arc<Route>,
     /// Requests that were sent and got no response, so a broker may still act on them.
     missing_responses: AtomicU64,
 }
@@ -71,9 +71,20 @@ impl Coordinator {
         check: impl Fn(&R::Response) -> Result<()>,
     ) -> Result<R::Response> {
         let open = self.route.connection().await?;
-        let pending = open.1.submit_up_to(request, version_max)?;
+        self.call_on(&open, request, open.1.version::<R>()?.min(version_max), check).await
+    }
+
+    /// The same in exactly `version`, on this connection.
+    pub(super) async fn call_on<R: Api>(
+        &self,
+        open: &Coordinating,
+        request: &R,
+        version: i16,
+        check: impl Fn(&R::Response) -> Result<()>,
+    ) -> Result<R::Response> {
+        let pending = open.1.submit_version(request, version, open.1.request_timeout())?;
         self.missing_responses.fetch_add(1, Ordering::Relaxed);
-        let response = self.route.wait(&open, false, pending.response()).await?;
+        let response = self.route.wait(open, false, pending.response()).await?;
         self.missing_responses.fetch_sub(1, Ordering::Relaxed);
         let checked = check(&response).map_err(|error| error.at(open.1.address()));
         let code = checked.as_ref().err().and_then(Error::code);
@@ -83,7 +94,7 @@ impl Coordinator {
         checked.map(|()| response)
     }
 
-    /// The same, with retries for the request timeout.
+    /// As [`Coordinator::call`], with retries for the request timeout.
     pub(crate) async fn call_retrying<R: Api>(
         &self,
         request: &R,

@@ -1,33 +1,29 @@
 //! The requests of a transactional producer to its coordinators, in the versions of protocol V1 or V2.
 //!
 //! Brokers take the protocol from the version of each request (KIP-890).
+//!
+//! Not here: TxnOffsetCommit (`offsets.rs`).
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use kafka_protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
-use kafka_protocol::messages::txn_offset_commit_request::{
-    TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
-};
 use kafka_protocol::messages::{
     AddOffsetsToTxnRequest, AddOffsetsToTxnResponse, AddPartitionsToTxnRequest,
     AddPartitionsToTxnResponse, EndTxnRequest, EndTxnResponse, GroupId, InitProducerIdRequest,
-    InitProducerIdResponse, ProduceRequest, TransactionalId, TxnOffsetCommitRequest,
-    TxnOffsetCommitResponse,
+    InitProducerIdResponse, ProduceRequest, TransactionalId,
 };
-use kafka_protocol::protocol::StrBytes;
 
 use super::{Coordinator, TransactionProtocol};
 use crate::batch::Identity;
 use crate::client::{millis, topic_name};
-use crate::{Error, ErrorCode, GroupMetadata, Result, TopicPartition};
+use crate::{Error, ErrorCode, Result, TopicPartition};
 
 /// InitProducerId can bump the epoch of a running producer from this version on (KIP-360).
 const INIT_VERSION_BUMP: i16 = 3;
 /// The first versions of protocol V2.
 const END_VERSION_V2: i16 = 5;
-const OFFSETS_VERSION_V2: i16 = 5;
 const PRODUCE_VERSION_V2: i16 = 12;
 
 impl TransactionProtocol {
@@ -36,7 +32,7 @@ impl TransactionProtocol {
         self.version_max(PRODUCE_VERSION_V2)
     }
 
-    fn version_max(self, first_of_v2: i16) -> i16 {
+    pub(super) fn version_max(self, first_of_v2: i16) -> i16 {
         if self == Self::V2 { i16::MAX } else { first_of_v2 - 1 }
     }
 }
@@ -132,26 +128,6 @@ impl Coordinator {
         self.call_retrying(&request, i16::MAX, check).await.map(drop)
     }
 
-    /// Sends a transaction's offsets to this group coordinator.
-    pub(super) async fn commit_offsets(
-        &self,
-        request: &TxnOffsetCommitRequest,
-        protocol: TransactionProtocol,
-    ) -> Result<()> {
-        let check = |response: &TxnOffsetCommitResponse| {
-            response.topics.iter().try_for_each(|topic| {
-                topic.partitions.iter().try_for_each(|result| {
-                    let (name, number) = (topic.name.as_str(), result.partition_index);
-                    Error::check(result.error_code, None, || {
-                        self.about(&format!("commit the offset of {name}-{number} for"))
-                            .place(name, number)
-                    })
-                })
-            })
-        };
-        self.call_retrying(request, protocol.version_max(OFFSETS_VERSION_V2), check).await.map(drop)
-    }
-
     /// Commits or aborts the transaction; one attempt. In V2, returns the identity for the next transaction.
     pub(super) async fn end(
         &self,
@@ -173,36 +149,4 @@ impl Coordinator {
         let next = Identity { producer_id: response.producer_id.0, epoch: response.producer_epoch };
         Ok((protocol == TransactionProtocol::V2 && next.producer_id >= 0).then_some(next))
     }
-}
-
-pub(super) fn offsets_request(
-    id: TransactionalId,
-    identity: Identity,
-    offsets: &BTreeMap<TopicPartition, i64>,
-    group: &GroupMetadata,
-) -> TxnOffsetCommitRequest {
-    let mut topics: BTreeMap<&str, Vec<TxnOffsetCommitRequestPartition>> = BTreeMap::new();
-    for (place, offset) in offsets {
-        let known = group.epochs.get(place).filter(|(position, _)| position == offset);
-        let partition = TxnOffsetCommitRequestPartition::default()
-            .with_partition_index(place.partition)
-            .with_committed_offset(*offset)
-            .with_committed_leader_epoch(known.map_or(-1, |(_, epoch)| *epoch))
-            .with_committed_metadata(Some(StrBytes::default()));
-        topics.entry(&place.topic).or_default().push(partition);
-    }
-    let topics = topics.into_iter().map(|(name, partitions)| {
-        TxnOffsetCommitRequestTopic::default()
-            .with_name(topic_name(name))
-            .with_partitions(partitions)
-    });
-    TxnOffsetCommitRequest::default()
-        .with_transactional_id(id)
-        .with_group_id(GroupId(StrBytes::from_string(group.group.clone())))
-        .with_producer_id(identity.producer_id.into())
-        .with_producer_epoch(identity.epoch)
-        .with_generation_id_or_member_epoch(group.generation)
-        .with_member_id(StrBytes::from_string(group.member.clone()))
-        .with_group_instance_id(group.instance.clone().map(StrBytes::from_string))
-        .with_topics(topics.collect())
 }

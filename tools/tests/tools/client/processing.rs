@@ -132,8 +132,8 @@ async fn closing_the_streams_fails_only_if_a_record_is_not_finished_in_time() {
 
     let mut streams = join();
     let _unread = streams.next_stream().await.unwrap();
-    // Records arrive meanwhile.
-    tokio::time::sleep(Duration::from_millis(300)).await;
+    let monitor = streams.monitor();
+    until_async(PATIENCE, "the records arrive", async || monitor.status().lag() == 8).await;
     streams.close().await.unwrap();
     assert_eq!(committed(&client, &topic).await, 2);
 }

@@ -1,12 +1,14 @@
 //! Records go to the right partition and none is skipped, while topics grow, disappear and come back.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use jangbu_client::{
-    Client, CommitMode, Config, Error, ErrorCode, Isolation, OffsetReset, Partitioner, Producer,
-    ProducerConfig, Record, TopicPartition, TransactionConfig, TransactionError, partition_for_key,
+    Client, CommitMode, Config, Error, ErrorCode, Isolation, ListenerError, NewAssignment,
+    OffsetReset, Partitioner, Producer, ProducerConfig, RebalanceListener, Record, TopicPartition,
+    TransactionConfig, TransactionError, TransactionProtocol, partition_for_key,
 };
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 use super::{Broker, PATIENCE, committed, fill, read, reader};
 use crate::harness::until_async;
@@ -110,30 +112,116 @@ async fn the_coordinator_refuses_the_offsets_of_a_topic_that_has_just_been_recre
     assert_eq!(committed(&admin, &topic).await, 0);
 }
 
-#[tokio::test]
-async fn a_transaction_commits_no_offsets_of_an_earlier_topic_with_the_same_name() {
-    let broker = Broker::get();
+/// Replaces the topic with a longer one, in which the old positions are valid offsets.
+async fn recreate(broker: &Broker, topic: &str) -> Client {
+    delete(broker, topic).await;
+    let (admin, _) = broker.with_topic(1).await;
+    fill(&admin, topic, 0, 100..130).await;
+    admin
+}
+
+async fn transaction_refuses_recreated_topic(broker: Broker, protocol: TransactionProtocol) {
     let (client, topic) = broker.with_topic(1).await;
     fill(&client, &topic, 0, 0..10).await;
     let mut member = client.consumer(broker.member(|group| group.auto_commit = None));
     member.subscribe([&topic]).unwrap();
-    read(&mut member, 10).await;
-    let mut producer = client.transactional_producer(TransactionConfig::new(&topic)).await.unwrap();
+    let config = TransactionConfig::new(&topic).with_protocol_max(protocol);
+    let mut producer = client.transactional_producer(config).await.unwrap();
     producer.begin().await.unwrap();
+    read(&mut member, 10).await;
     let (positions, group) = (member.positions(), member.group_metadata().unwrap());
-    delete(&broker, &topic).await;
-    let (admin, _) = broker.with_topic(1).await;
-    fill(&admin, &topic, 0, 100..130).await;
-    // The age after which a commit checks the topic id.
-    sleep(Duration::from_secs(1)).await;
-    let refused = producer.send_offsets(&positions, &group).await;
-    assert!(matches!(refused, Err(TransactionError::Abortable(_))), "{refused:?}");
+    let admin = recreate(&broker, &topic).await;
+    let refused = producer.send_offsets(&positions, &group).await.unwrap_err();
+    assert!(matches!(refused, TransactionError::Abortable(_)), "{refused:?}");
+    assert_eq!(refused.cause().code(), Some(ErrorCode::UnknownTopicId));
+    assert!(matches!(producer.commit().await, Err(TransactionError::Abortable(_))));
     producer.abort().await.unwrap();
     member.rewind().await.unwrap();
     assert_eq!(read(&mut member, 30).await, Vec::from_iter(100..130));
     producer.begin().await.unwrap();
     producer.send_offsets(&member.positions(), &member.group_metadata().unwrap()).await.unwrap();
     producer.commit().await.unwrap();
+    until_async(PATIENCE, "the marker", async || committed(&admin, &topic).await == 30).await;
+}
+
+#[tokio::test]
+async fn a_transaction_commits_no_offsets_of_an_earlier_topic_with_the_same_name() {
+    transaction_refuses_recreated_topic(Broker::get(), TransactionProtocol::V2).await;
+}
+
+#[tokio::test]
+async fn a_transaction_without_topic_ids_commits_no_offsets_of_an_earlier_topic() {
+    transaction_refuses_recreated_topic(Broker::get(), TransactionProtocol::V1).await;
+}
+
+#[tokio::test]
+async fn a_topic_without_a_known_id_does_not_make_the_others_commit_by_name() {
+    let broker = Broker::get();
+    let (admin, topic) = broker.with_topic(1).await;
+    fill(&admin, &topic, 0, 0..10).await;
+    let mut consumer =
+        broker.client().await.consumer(broker.member(|group| group.auto_commit = None));
+    consumer.assign(&topic, 0, 0);
+    read(&mut consumer, 10).await;
+    // The consumer's client does not know its id.
+    let (_, unread) = broker.with_named_topic("unread", 1).await;
+    let admin = recreate(&broker, &topic).await;
+    let mut offsets = consumer.positions();
+    offsets.insert(TopicPartition::new(&*unread, 0), 0);
+    let error = consumer.committer().unwrap().commit(&offsets).await.unwrap_err();
+    assert_eq!((error.code(), error.topic()), (Some(ErrorCode::UnknownTopicId), Some(&*topic)));
+    assert_eq!(committed(&admin, &topic).await, 0);
+}
+
+struct PausesAll;
+
+impl RebalanceListener for PausesAll {
+    async fn on_assign(&self, assignment: &mut NewAssignment) -> Result<(), ListenerError> {
+        assignment.partitions().iter().for_each(|place| assignment.pause(place));
+        Ok(())
+    }
+}
+
+#[tokio::test]
+async fn a_commit_that_was_never_fetched_from_does_not_apply_to_a_recreated_topic() {
+    let broker = Broker::get();
+    let (client, topic) = broker.with_topic(1).await;
+    fill(&client, &topic, 0, 0..10).await;
+    let mut member = client.consumer(broker.member(|group| group.auto_commit = None));
+    let offsets = [(TopicPartition::new(&*topic, 0), 5)].into();
+    member.committer().unwrap().commit(&offsets).await.unwrap();
+    member.listen(Arc::new(PausesAll)).unwrap();
+    member.subscribe([&topic]).unwrap();
+    until_async(PATIENCE, "the assignment", async || {
+        member.poll(Duration::from_millis(10)).await.unwrap();
+        member.positions() == offsets
+    })
+    .await;
+    recreate(&broker, &topic).await;
+    let error = member.committer().unwrap().commit(&offsets).await.unwrap_err();
+    assert_eq!(error.code(), Some(ErrorCode::UnknownTopicId));
+    member.resume(&topic, 0);
+    assert_eq!(read(&mut member, 30).await, Vec::from_iter(100..130));
+}
+
+#[tokio::test]
+async fn a_rewind_does_not_apply_an_old_offset_to_a_recreated_topic() {
+    let broker = Broker::get();
+    let (client, topic) = broker.with_topic(1).await;
+    fill(&client, &topic, 0, 0..10).await;
+    let config = broker.member(|group| group.auto_commit = None);
+    let mut consumer = client.consumer(config.with_offset_reset(OffsetReset::Error));
+    consumer.assign(&topic, 0, 5);
+    read(&mut consumer, 5).await;
+    recreate(&broker, &topic).await;
+    for position in [10, 5] {
+        let error = consumer.poll(PATIENCE).await.unwrap_err();
+        assert!(
+            matches!(error, Error::OffsetOutOfRange { offset, .. } if offset == position),
+            "{error}"
+        );
+        consumer.rewind().await.unwrap();
+    }
 }
 
 #[tokio::test]

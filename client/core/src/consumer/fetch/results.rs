@@ -272,7 +272,8 @@ impl Consumer {
             return self.fail(place, out_of_range(place, assigned.position));
         }
         logging::warn!(%place, "the topic was deleted and created again; reading from its beginning");
-        self.add(place.clone(), Assigned::new(Target::Position(Position::Earliest)));
+        let restarted = Assigned::new(Target::Position(Position::Earliest));
+        self.add(place.clone(), Assigned { paused: assigned.paused, ..restarted });
     }
 
     /// Reports an error of a partition, and fetches it again later.
@@ -365,6 +366,9 @@ impl Consumer {
             return assigned.seek(offset);
         };
         assigned.start = Start::LookUp(at);
+        if error.code() == Some(ErrorCode::UnknownTopicId) {
+            return self.recreated(place);
+        }
         // The heartbeat learns of these too, and the member rejoins.
         let is_rebalancing = matches!(
             error.code(),

@@ -14,6 +14,7 @@ use tokio::sync::watch;
 use tracing::Instrument;
 
 use super::coordinator::Coordinator;
+use super::recreated::SeenTopics;
 use super::{GroupConfig, GroupProtocol};
 use crate::consumer::progress::SeenTopic;
 use crate::consumer::{NO_EPOCH, OffsetStore};
@@ -206,6 +207,15 @@ impl Committer {
 
     /// Queues a commit. One that repeats the request in flight, as after a cancellation, waits for that instead.
     pub(super) fn start(&self, offsets: BTreeMap<TopicPartition, i64>) -> Ticket {
+        self.start_in(offsets, &SeenTopics::new())
+    }
+
+    /// The same, with the `topics` of partitions that are not assigned.
+    pub(super) fn start_in(
+        &self,
+        offsets: BTreeMap<TopicPartition, i64>,
+        topics: &SeenTopics,
+    ) -> Ticket {
         let ticket = |offsets, outcome| Ticket { offsets, outcome, ignores_deleted: false };
         if offsets.is_empty() {
             return ticket(offsets, watch::channel(Some(Arc::default())).1);
@@ -231,6 +241,7 @@ impl Committer {
                 let progress = tracker.lock();
                 (progress.epoch_before(offset), progress.topic)
             });
+            let topic = topic.or_else(|| topics.get(&place.topic).copied());
             waiting.entries.insert(place.clone(), Entry { offset, epoch, topic, ended });
         }
         let outcome = waiting.outcome.subscribe();

@@ -9,7 +9,7 @@ use std::time::Duration;
 use kafka_protocol::messages::{FindCoordinatorRequest, GroupId};
 use kafka_protocol::protocol::StrBytes;
 
-use crate::cluster::{Cluster, Route};
+use crate::cluster::{Cluster, Route, Scope};
 use crate::connection::Api;
 use crate::error::About;
 use crate::{Error, ErrorCode, Result};
@@ -113,6 +113,13 @@ impl Coordinator {
         let version = newer.map_or_else(|| open.1.version::<R>(), Ok)?;
         let pending = open.1.submit_version(request, version, open.1.request_timeout())?;
         self.route.wait(&open, false, pending.response()).await
+    }
+
+    /// Caches the coordinator's own metadata of these topics.
+    pub(super) async fn refresh(&self, topics: &[Arc<str>]) -> Result<()> {
+        let open = self.route.connection().await?;
+        let refresh = self.cluster.refresh_from(&open.1, Scope::Names(topics));
+        self.route.wait(&open, false, refresh).await
     }
 
     /// Looks for the coordinator anew, if `error` may mean that it is elsewhere.

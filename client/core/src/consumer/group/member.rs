@@ -22,6 +22,7 @@ use super::heartbeat::Assignment;
 use super::offsets::Commits;
 use super::pattern::Pattern;
 use super::protocol::{Partitions, Subscription, decode_assignment, encode_assignment, flat};
+use super::recreated::{SeenTopics, assigned_topics};
 use super::topics::{Baseline, Counts};
 use super::{Assignor, Committer, GroupConfig, GroupProtocol, Identity};
 use crate::client::millis;
@@ -43,6 +44,8 @@ pub(crate) struct Joined {
     pub(super) assigned: BTreeSet<TopicPartition>,
     /// Commits of the partitions it did not have before.
     pub(super) committed: Commits,
+    /// The topics of those partitions.
+    pub(super) topics: SeenTopics,
     /// That of a member of the classic protocol, which has begun by then.
     pub(super) heartbeat: Option<Heartbeat>,
     /// `assigned` as the coordinator of the consumer protocol has it.
@@ -186,9 +189,10 @@ impl Link {
         let malformed = |reason| Error::malformed("an assignment", reason);
         let assigned = flat(&decode_assignment(&synced.assignment).map_err(malformed)?);
         let added: Vec<TopicPartition> = assigned.difference(owned).cloned().collect();
+        let topics = assigned_topics(&self.committer.coordinator, &added).await;
         let committed = self.committer.commits(&added).await?;
         let _ = settled.set(counts);
-        Ok(Joined { assigned, committed, heartbeat: Some(heartbeat), held: None })
+        Ok(Joined { assigned, committed, topics, heartbeat: Some(heartbeat), held: None })
     }
 
     async fn ask_to_join(

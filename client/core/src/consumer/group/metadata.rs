@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use super::recreated::of_recreated_topics;
+use uuid::Uuid;
+
 use super::{Committer, no_group};
-use crate::cluster::Cluster;
+use crate::consumer::position::Target;
 use crate::consumer::progress::{SeenTopic, Tracker};
 use crate::consumer::{Consumer, Start};
 use crate::{Result, TopicPartition};
@@ -21,7 +22,7 @@ pub struct GroupMetadata {
     pub(crate) is_lost: bool,
     /// Each partition's position, and the leader epoch that a commit of it carries.
     pub(crate) epochs: BTreeMap<TopicPartition, (i64, i32)>,
-    /// The topic from which each partition was last fetched.
+    /// The topic that each partition's offsets belong to.
     topics: BTreeMap<TopicPartition, SeenTopic>,
     /// The assignments that learn of the commit.
     pub(crate) trackers: BTreeMap<TopicPartition, Tracker>,
@@ -61,17 +62,9 @@ impl GroupMetadata {
         metadata
     }
 
-    /// Fails if one of the `offsets` was read from an earlier topic of its name.
-    pub(crate) async fn check_topics(
-        &self,
-        cluster: &Cluster,
-        offsets: &BTreeMap<TopicPartition, i64>,
-    ) -> Result<()> {
-        let read = offsets
-            .iter()
-            .filter_map(|(place, offset)| Some((place, *offset, *self.topics.get(place)?)));
-        let failures = of_recreated_topics(cluster, &self.group, read.collect()).await;
-        failures.into_values().next().map_or(Ok(()), Err)
+    /// The id of the topic that a partition's offsets belong to, if it is known.
+    pub(crate) fn topic_id(&self, place: &TopicPartition) -> Option<Uuid> {
+        self.topics.get(place).map(|topic| topic.id)
     }
 }
 
@@ -110,7 +103,7 @@ impl Consumer {
         for place in places {
             let first = self.assigned.get(&place).and_then(|assigned| assigned.first);
             if let Some(offset) = committed.get(&place).copied().or(first) {
-                self.seek(&place.topic, place.partition, offset);
+                self.move_to(&place, Target::Rewind(offset));
             }
         }
         Ok(())

@@ -15,7 +15,7 @@ use kafka_protocol::messages::{OffsetCommitRequest, OffsetFetchRequest};
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
-use super::committer::{Committer, Entries, Failures, Identity};
+use super::committer::{Committer, Entries, Entry, Failures, Identity};
 use super::recreated::{of_recreated_topics, refresh_topics, refusal};
 use crate::client::topic_name;
 use crate::deadline::after;
@@ -90,28 +90,39 @@ impl Committer {
         topic.is_none_or(|topic| topic.partitions.iter().all(|it| it.number != place.partition))
     }
 
-    /// The id of the topic that each entry was read from, or else of today's topic of its name. Empty if the commit goes by
-    /// name: nothing was read, or an id is unknown.
-    fn topic_ids(&self, entries: &Entries) -> Vec<Uuid> {
-        if entries.values().all(|entry| entry.topic.is_none()) {
-            return Vec::new();
-        }
-        let cached = |name: &str| self.coordinator.cluster.cached(name).map(|topic| topic.id);
-        let ids = entries.iter().map(|(place, entry)| {
-            let id = entry.topic.map(|seen| seen.id).or_else(|| cached(&place.topic));
-            id.filter(|id| !id.is_nil())
-        });
-        ids.collect::<Option<_>>().unwrap_or_default()
+    /// The id of the topic that an entry was read from, or else of today's topic of its name.
+    fn topic_id(&self, place: &TopicPartition, entry: &Entry) -> Option<Uuid> {
+        let cached = || self.coordinator.cluster.cached(&place.topic).map(|topic| topic.id);
+        entry.topic.map(|seen| seen.id).or_else(cached).filter(|id| !id.is_nil())
     }
 
+    /// Commits by topic id if anything was read. An entry without an id then gets a request of its own, by name.
     async fn commit_once(&self, entries: &Entries, identity: Identity) -> Failures {
-        if entries.is_empty() {
-            return Failures::new();
+        let was_read = entries.values().any(|entry| entry.topic.is_some());
+        let (mut by_id, mut by_name) = (Vec::new(), Vec::new());
+        for (place, entry) in entries {
+            match self.topic_id(place, entry).filter(|_| was_read) {
+                Some(id) => by_id.push((place, id)),
+                None => by_name.push((place, Uuid::nil())),
+            }
         }
-        let ids = self.topic_ids(entries);
+        let mut failures = Failures::new();
+        for part in [by_id, by_name].into_iter().filter(|part| !part.is_empty()) {
+            failures.extend(self.commit_part(entries, &part, identity.clone()).await);
+        }
+        failures
+    }
+
+    /// Sends one request for `part` of the entries, whose topic ids are either all known or all nil.
+    async fn commit_part(
+        &self,
+        entries: &Entries,
+        part: &[(&TopicPartition, Uuid)],
+        identity: Identity,
+    ) -> Failures {
         let mut topics: Vec<OffsetCommitRequestTopic> = Vec::new();
-        for (at, (place, entry)) in entries.iter().enumerate() {
-            let id = ids.get(at).copied().unwrap_or_default();
+        for &(place, id) in part {
+            let entry = &entries[place];
             let partition = OffsetCommitRequestPartition::default()
                 .with_partition_index(place.partition)
                 .with_committed_offset(entry.offset)
@@ -134,13 +145,14 @@ impl Committer {
             .with_group_instance_id(identity.instance.map(StrBytes::from_string))
             .with_generation_id_or_member_epoch(identity.generation)
             .with_topics(topics);
-        let newer = (!ids.is_empty()).then_some(VERSION_TOPIC_IDS);
+        let newer = part.iter().all(|(_, id)| !id.is_nil()).then_some(VERSION_TOPIC_IDS);
         let response = match self.coordinator.call_preferring(&request, newer).await {
             Ok(response) => response,
             Err(error) => {
-                let about = About::all("commit offsets for", entries.keys());
+                let places = part.iter().map(|(place, _)| *place);
+                let about = About::all("commit offsets for", places.clone());
                 let error = error.asking(|| about.group(&self.coordinator.group));
-                return entries.keys().map(|place| (place.clone(), error.clone())).collect();
+                return places.map(|place| (place.clone(), error.clone())).collect();
             }
         };
         let mut failures = Failures::new();

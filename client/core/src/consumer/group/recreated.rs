@@ -1,19 +1,46 @@
 //! Keeps offsets that were read from a deleted topic from being committed to a new one of the same name, whose records they would skip.
 //!
-//! OffsetCommit 10 names topics by id, so the coordinator decides (`offsets.rs`). Older brokers and transactions have only this check,
+//! OffsetCommit 10 names topics by id, so the coordinator decides (`offsets.rs`). Older brokers have only this check,
 //! which misses a topic that was recreated within [`CURRENT`].
+//!
+//! Not here: the offsets of a transaction (`transaction/offsets.rs`).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
+use super::coordinator::Coordinator;
 use crate::cluster::{CURRENT, Cluster, Scope};
 use crate::consumer::progress::SeenTopic;
 use crate::error::About;
-use crate::{Error, ErrorCode, TopicPartition};
+use crate::{Error, TopicPartition};
 
 /// How long a commit waits for metadata.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Topics by name.
+pub(super) type SeenTopics = BTreeMap<Arc<str>, SeenTopic>;
+
+/// The topics of a new assignment, as its coordinator knows them. Ask before any offset is looked up: an id that is older than
+/// its offset only restarts the partition, whereas a newer one would skip records.
+pub(super) async fn assigned_topics(
+    coordinator: &Coordinator,
+    added: &[TopicPartition],
+) -> SeenTopics {
+    let mut names: Vec<Arc<str>> = added.iter().map(|place| Arc::clone(&place.topic)).collect();
+    names.dedup();
+    let at = Instant::now();
+    let cached = |name: &Arc<str>| {
+        let id = coordinator.cluster.cached(name)?.id;
+        (!id.is_nil()).then(|| (Arc::clone(name), SeenTopic { id, at }))
+    };
+    // These stay if a topic has just been deleted, or the coordinator does not respond.
+    let mut topics: SeenTopics = names.iter().filter_map(cached).collect();
+    if !names.is_empty() && coordinator.refresh(&names).await.is_ok() {
+        topics.extend(names.iter().filter_map(cached));
+    }
+    topics
+}
 
 /// Refreshes the metadata of `topics` in one request. False if no broker responds in time.
 pub(super) async fn refresh_topics(cluster: &Cluster, mut topics: Vec<Arc<str>>) -> bool {
@@ -47,9 +74,5 @@ pub(super) fn refusal(
 ) -> Option<Error> {
     cluster.cached(&place.topic).filter(|topic| !topic.id.is_nil() && topic.id != seen.id)?;
     let about = About::of("commit offsets for", &place.topic, Some(place.partition));
-    Some(Error::Broker {
-        about: Box::new(about.offset(offset).group(group)),
-        code: ErrorCode::UnknownTopicId,
-        message: Some("the topic was deleted and created again".into()),
-    })
+    Some(Error::recreated(about.offset(offset).group(group)))
 }

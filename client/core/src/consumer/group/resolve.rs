@@ -13,6 +13,7 @@ use uuid::Uuid;
 
 use super::heartbeat::{Assignment, Says};
 use super::member::{Joined, Link};
+use super::recreated::assigned_topics;
 use crate::cluster::Scope;
 use crate::{Result, TopicPartition, logging};
 
@@ -59,8 +60,9 @@ impl Link {
             return Ok(None);
         }
         let added: Vec<TopicPartition> = assigned.difference(owned).cloned().collect();
+        let topics = assigned_topics(&self.committer.coordinator, &added).await;
         let committed = self.committer.commits(&added).await?;
-        Ok(Some(Joined { assigned, committed, heartbeat: None, held: Some(known) }))
+        Ok(Some(Joined { assigned, committed, topics, heartbeat: None, held: Some(known) }))
     }
 
     /// The partitions whose topics the metadata has, by topic id and by name.

@@ -16,6 +16,7 @@ use futures_util::future::join_all;
 use super::NewAssignment;
 use super::listener::Addition;
 use super::member::Link;
+use super::recreated::SeenTopics;
 use crate::cluster::Scope;
 use crate::consumer::NO_EPOCH;
 use crate::consumer::fetch::new_since;
@@ -34,6 +35,7 @@ impl Link {
         &self,
         client: &Client,
         isolation: Isolation,
+        topics: &SeenTopics,
         added: &mut NewAssignment,
     ) -> Result<()> {
         let places = self.siblings(added).await;
@@ -44,7 +46,7 @@ impl Link {
         }
         let still_new = BTreeSet::from_iter(self.follow_commits(places, added).await?);
         starts.retain(|place, _| still_new.contains(place));
-        if self.committer.start(starts.clone()).wait().await.is_ok() {
+        if self.committer.start_in(starts.clone(), topics).wait().await.is_ok() {
             for (place, addition) in &mut added.new {
                 if let Some(offset) = starts.get(place).filter(|_| addition.lacks_start()) {
                     addition.committed = Some((*offset, NO_EPOCH));

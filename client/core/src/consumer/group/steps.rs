@@ -184,7 +184,8 @@ impl Consumer {
                 return Outcome::Stopped(Err(Error::Invalid(reason)));
             }
             if let Some(link) = &link
-                && let Err(error) = link.choose_starts(&client, isolation, &mut added).await
+                && let Err(error) =
+                    link.choose_starts(&client, isolation, &joined.topics, &mut added).await
             {
                 return Outcome::Stopped(Err(error));
             }
@@ -197,11 +198,14 @@ impl Consumer {
     fn adopted(&mut self, joined: Joined, added: NewAssignment) {
         let may_have_pending_commit = self.committer().is_ok_and(|it| it.defers_stability());
         for (place, addition) in added.new {
+            let topic = joined.topics.get(&place.topic).copied();
             let assigned = Assigned {
                 paused: addition.is_paused,
+                topic_id: topic.map(|topic| topic.id).unwrap_or_default(),
                 may_have_pending_commit,
                 ..self.begin_at(&place, &addition)
             };
+            assigned.tracker.lock().topic = topic;
             self.add(place, assigned);
         }
         for (place, change) in added.others {

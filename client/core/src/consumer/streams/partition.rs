@@ -206,9 +206,13 @@ impl PartitionStream {
             self.refusal = Some(refusal("seek in", &self.place, NEGATIVE));
             return;
         }
+        self.move_to_offset(offset, Target::Offset);
+    }
+
+    pub(super) fn move_to_offset(&mut self, offset: i64, target: fn(i64) -> Target) {
         // A record that is to be repeated has not been processed.
         self.returned.take_if(|returned| *returned >= offset);
-        self.move_to(Target::Offset(offset));
+        self.move_to(target(offset));
         self.position = Some(offset);
     }
 

@@ -10,6 +10,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
 use super::PartitionStream;
+use crate::consumer::position::Target;
 use crate::task::Task;
 use crate::{Committer, Error, GroupMetadata, Result, TopicPartition};
 
@@ -90,7 +91,7 @@ impl PartitionStream {
             if unseen.is_none() {
                 self.tracker.lock().hold(offset, std::time::Instant::now());
             }
-            self.seek(offset);
+            self.move_to_offset(offset, Target::Rewind);
         }
         Poll::Ready(Ok(()))
     }
