@@ -7,6 +7,7 @@
 use super::Rows;
 use super::input::Options;
 use super::records;
+use crate::write::TABLE_COLUMNS;
 
 /// The reason for refusing a row that is probably a record, but in no known layout.
 pub(super) const AMBIGUOUS: &str = "it looks like a record that another tool has saved; add --rows records to load \
@@ -110,6 +111,11 @@ impl Layout {
     }
 }
 
+/// Whether a table has the columns in which `jangbu consume --decode` describes a record.
+pub(super) fn are_decoded<S: AsRef<str>>(names: &[S]) -> bool {
+    TABLE_COLUMNS.iter().all(|wanted| names.iter().any(|name| name.as_ref() == *wanted))
+}
+
 /// The layout of a CSV or Parquet file with these columns, if its rows are records.
 ///
 /// # Errors
@@ -127,6 +133,10 @@ pub(super) fn table<S: AsRef<str>>(
     let has = |wanted: &str| names.iter().any(|name| name.as_ref() == wanted);
     let reason = match rows {
         _ if records::are_in(names) => return Ok(Some(layout)),
+        _ if options.encoder.is_none() && are_decoded(names) => {
+            "it was exported with --decode; add --schema SUBJECT to restore its records, or --rows values to send \
+             each row as a value"
+        }
         _ if has("partitionID") && has("isTransactional") => {
             "the CSV of Redpanda Console changes the commas in keys and values; save the records as JSON, or add \
              --rows values to send each row as a value"
@@ -161,6 +171,16 @@ mod tests {
             assert_eq!(value_column(header, &["--rows", "records"]), Ok(Some(1)));
             assert_eq!(value_column(header, &["--rows", "values"]), Ok(None));
         }
+    }
+
+    #[test]
+    fn a_decoded_export_needs_a_schema_or_a_flag() {
+        let header = format!("id,{}", super::TABLE_COLUMNS.join(","));
+        for flags in [&[][..], &["--rows", "records"]] {
+            assert!(value_column(&header, flags).unwrap_err().contains("--schema"), "{flags:?}");
+        }
+        assert_eq!(value_column(&header, &["--rows", "values"]), Ok(None));
+        assert_eq!(value_column(&header, &["--key", "id"]), Ok(None));
     }
 
     #[test]

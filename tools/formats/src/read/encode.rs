@@ -6,6 +6,7 @@ mod adapt;
 mod exported;
 mod rows;
 mod target;
+mod times;
 
 use anyhow::bail;
 use bytes::Bytes;
@@ -94,8 +95,20 @@ impl Encoder {
 
     /// Whether a column of this name has a place in the key or the value.
     pub(super) fn takes_column(&self, name: &str) -> bool {
-        !self.has_record_schema()
-            || self.key.iter().chain(&self.value).any(|it| it.has_column(name))
+        !self.has_record_schema() || self.has_field(name)
+    }
+
+    /// Whether a schema has a top-level field of this name.
+    pub(super) fn has_field(&self, name: &str) -> bool {
+        self.key.iter().chain(&self.value).any(|it| it.has_column(name))
+    }
+
+    /// The columns of `row` that give a number to a time or timestamp, which would take it in its own unit.
+    pub(super) fn numeric_times<'a>(
+        &'a self,
+        row: &'a Map<String, Value>,
+    ) -> impl Iterator<Item = &'a str> {
+        self.key.iter().chain(&self.value).flat_map(|target| target.times.numeric(row))
     }
 
     /// Whether a column goes to a string field of the value.

@@ -64,6 +64,9 @@ impl From<String> for Fault {
 /// The space for the JSON text of a row, before it grows.
 const TEXT_BYTES: usize = 1024;
 
+const NO_UNIT: &str = "a number has no unit, but its field is a time or timestamp; give the column the Parquet type \
+    TIME or TIMESTAMP (in an export of jangbu, a time is microseconds since midnight)";
+
 struct ParquetRows {
     batches: Batches,
     converter: Converter,
@@ -191,6 +194,13 @@ impl Converter {
         }
         if let Some(fields) = &self.decoded {
             decoded::restore(&mut object, fields)?;
+        }
+        // A column of JSON follows the rules of JSON input.
+        let is_json = |name: &str| {
+            matches!(group.get(name).map(Cell::node), Some(Ok(Node::Scalar(Scalar::Json(_)))))
+        };
+        if let Some(name) = encoder.numeric_times(&object).find(|name| !is_json(name)) {
+            return Err(Fault::from(NO_UNIT.to_owned()).in_column(name));
         }
         for (name, value) in &self.constants {
             object.insert(name.clone(), typed.constant(value));

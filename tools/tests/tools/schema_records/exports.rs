@@ -223,3 +223,40 @@ fn a_decoded_csv_export_has_no_formula_and_is_restored_exactly() {
     topic.ok("produce @ %/out.csv --schema @-value", "");
     assert_eq!(topic.decoded(), [value.clone(), value]);
 }
+
+#[cfg(feature = "parquet")]
+#[test]
+fn an_export_without_its_footer_is_refused_where_a_time_has_no_unit() {
+    let of = |kind, name| json!({"type": kind, "logicalType": name});
+    let (millis, micros) = (of("int", "time-millis"), of("long", "time-micros"));
+    let stamp = |name| (of("long", name), json!("2026-01-31T12:00:00.001Z"), true);
+    for (kind, value, has_unit) in [
+        (millis.clone(), json!("00:00:01.500"), false),
+        (json!(["null", {"type": "array", "items": millis}]), json!(["00:00:01.500"]), false),
+        (json!({"type": "map", "values": micros}), json!({"a": "00:00:01.500000"}), false),
+        stamp("timestamp-millis"),
+        stamp("timestamp-nanos"),
+    ] {
+        let topic = Topic::new(&[]);
+        topic.register("value", "avro", &record(&json!([{"name": "at", "type": kind}])));
+        round_trip(&topic, &[json!({"at": value})]);
+        let path = topic.files.path().join("out.parquet/part-00000.parquet");
+        let mut bytes = std::fs::read(&path).unwrap();
+        let key = bytes.windows(13).position(|it| it == b"jangbu.fields").unwrap();
+        bytes[key] = b'x';
+        std::fs::write(path, bytes).unwrap();
+        let output = topic.run("produce @ %/out.parquet --schema @-value", "");
+        let is_refused = stderr(&output).contains("column \"at\": a number has no unit");
+        assert_eq!(is_refused, !has_unit, "{kind}: {}", stderr(&output));
+        let all = topic.decoded();
+        assert_eq!(all, vec![all[0].clone(); 2 + usize::from(has_unit)], "{kind}");
+    }
+}
+
+#[test]
+fn a_schema_shows_that_a_row_of_words_is_the_header() {
+    let topic = Topic::new(&[]);
+    topic.register("value", "avro", &record(&json!([{"name": "fruit", "type": "string"}])));
+    topic.ok("produce @ --format csv --schema @-value", "fruit\nfig\n");
+    assert_eq!(topic.decoded(), [json!({"fruit": "fig"})]);
+}

@@ -172,18 +172,30 @@ fn ambiguous(one: u8, other: u8) -> String {
     )
 }
 
-/// Refuses a first row that looks like data, which would be lost as a header.
+/// Refuses a first row that may be data, which would be lost as a header.
 fn check_header(rows: &[Cells], index: Index, options: &Options) -> Result<(), Bad> {
     let Some((first, below)) = rows.split_first() else { return Ok(()) };
-    let verdict = header::judge(first, below, index);
-    let Verdict::Data(value) = verdict else {
-        return compare_header(first, verdict == Verdict::Header, options);
+    let is_repeated = options.first_header.get().is_some_and(|earlier| {
+        let mut filled = first.iter().map(<[u8]>::trim_ascii).filter(|name| !name.is_empty());
+        filled.all(|name| earlier.names.contains(&name.to_ascii_lowercase()))
+    });
+    let is_known =
+        |name: &[u8]| is_repeated || str::from_utf8(name).is_ok_and(|it| options.names_column(it));
+    let quoted = |cell: &[u8]| {
+        let text: String = String::from_utf8_lossy(cell).chars().take(QUOTED_CHARS_MAX).collect();
+        if text.is_empty() { "an empty cell".to_owned() } else { format!("{text:?}") }
     };
-    let value: String = String::from_utf8_lossy(value).chars().take(QUOTED_CHARS_MAX).collect();
-    let value = if value.is_empty() { "an empty cell".to_owned() } else { format!("{value:?}") };
+    let doubt = match header::judge(first, below, index, is_known) {
+        Verdict::Data(value) => format!("looks like data ({}), not like a header", quoted(value)),
+        Verdict::Unknown => {
+            let start = quoted(first.iter().next().unwrap_or_default());
+            format!("could be data or a header (it begins with {start})")
+        }
+        verdict => return compare_header(first, verdict == Verdict::Header, options),
+    };
     let reason = format!(
-        "the first row looks like data ({value}), not like a header; name the columns with \
-         --columns NAME,NAME,..., or add --has-header if it is the header"
+        "the first row {doubt}; name the columns with --columns NAME,NAME,..., or add --has-header \
+         if it is the header"
     );
     Err((first.line, reason))
 }

@@ -1,4 +1,5 @@
-//! Tables that were written from a data frame: the row index of pandas and R, and R's spelling of values.
+//! Tables that were written from a data frame: the row index of pandas and R, and R's spelling of values. Also
+//! the empty cells of a decoded export.
 //!
 //! Invariant: without a schema, no cell is changed or left out.
 //!
@@ -9,6 +10,7 @@ use std::collections::HashSet;
 
 use super::layout::Index;
 use super::tokenizer::{Cells, Dialect};
+use crate::read::dumps;
 use crate::read::input::Options;
 
 /// How a table's cells become the members of its objects.
@@ -20,6 +22,32 @@ pub(super) struct Frame {
     has_nulls: bool,
     /// The columns whose numbers have a decimal comma, ascending.
     decimal_commas: Vec<usize>,
+    empty: Empty,
+}
+
+/// What an empty cell is.
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
+enum Empty {
+    /// Text, which the schema interprets.
+    #[default]
+    Text,
+    /// In a decoded export, where `""` is the empty string.
+    NullUnlessQuoted,
+    /// In one that was saved again as a worksheet, or with quotes around everything.
+    Null,
+}
+
+impl Empty {
+    fn of(columns: &[String], header: &Cells, dialect: Dialect, options: &Options) -> Self {
+        let is_restored = options.encoder.is_some() && options.key().is_none();
+        if !is_restored || !dumps::are_decoded(columns) {
+            Self::Text
+        } else if dialect.is_sheet || header.is_quoted(0) {
+            Self::Null
+        } else {
+            Self::NullUnlessQuoted
+        }
+    }
 }
 
 impl Frame {
@@ -32,8 +60,9 @@ impl Frame {
         options: &Options,
     ) -> Self {
         let labels = name_index(columns, index, options);
+        let empty = Empty::of(columns, header, dialect, options);
         let Some(encoder) = options.encoder.as_deref().filter(|_| !labels.is_empty()) else {
-            return Self::default();
+            return Self { empty, ..Self::default() };
         };
         let is_unused = |at: &usize| {
             let name = &*columns[*at];
@@ -54,7 +83,7 @@ impl Frame {
         let has_comma =
             |at: &usize| is_from_r && dialect.delimiter == b';' && !encoder.is_text(&columns[*at]);
         let decimal_commas = (0..columns.len()).filter(has_comma).collect();
-        Self { omitted, has_nulls: is_from_r, decimal_commas }
+        Self { omitted, has_nulls: is_from_r, decimal_commas, empty }
     }
 
     pub(super) fn omits(&self, column: usize) -> bool {
@@ -69,6 +98,10 @@ impl Frame {
         column: usize,
         cell: &'a str,
     ) -> Option<Cow<'a, str>> {
+        if cell.is_empty() && self.empty != Empty::Text {
+            let is_string = self.empty == Empty::NullUnlessQuoted && row.is_quoted(column);
+            return is_string.then_some(cell.into());
+        }
         if !self.has_nulls || row.is_quoted(column) {
             return Some(cell.into());
         }

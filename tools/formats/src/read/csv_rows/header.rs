@@ -2,7 +2,8 @@
 //!
 //! Invariants:
 //! - One cell that is certainly a value, such as a number above numbers, makes the row data.
-//! - Weaker signs of either kind are added up. A row without any, such as one of plain words, is a header.
+//! - Weaker signs of either kind are added up.
+//! - A row is a header only with evidence. Plain words above plain words are none.
 //!
 //! Not here: what a single cell looks like (`header/cell.rs`).
 
@@ -18,6 +19,9 @@ use super::tokenizer::Cells;
 /// The largest step between the years of a header.
 const YEAR_STEP_MAX: u16 = 10;
 
+/// Capitalised cells that make a lower-case word above them a name.
+const CAPITALISED_MIN: usize = 3;
+
 /// Weights of signs, which are positive for a name and negative for a value.
 const HINT: i64 = 1;
 const LIKELY: i64 = 2;
@@ -30,8 +34,10 @@ const CERTAIN: i64 = 1 << 40;
 pub(super) enum Verdict<'a> {
     /// The cell is the one that looks most like a value.
     Data(&'a [u8]),
-    /// It is taken for a header, although little or nothing says so.
-    Unclear,
+    /// Nothing shows what it is.
+    Unknown,
+    /// A header, by weak evidence.
+    Probable,
     Header,
 }
 
@@ -53,7 +59,13 @@ struct Context {
     is_numbered: bool,
 }
 
-pub(super) fn judge<'a>(first: &'a Cells, below: &'a [Cells], index: Index) -> Verdict<'a> {
+/// `is_known` says whether something outside the table, such as a flag or a schema, has a column of that name.
+pub(super) fn judge<'a>(
+    first: &'a Cells,
+    below: &'a [Cells],
+    index: Index,
+    is_known: impl Fn(&[u8]) -> bool,
+) -> Verdict<'a> {
     let columns = columns(first, below, usize::from(index == Index::Omitted));
     let names: HashSet<&[u8]> = columns.iter().map(|column| column.name).collect();
     let start = columns.iter().position(|column| !column.name.is_empty()).unwrap_or(0);
@@ -72,9 +84,16 @@ pub(super) fn judge<'a>(first: &'a Cells, below: &'a [Cells], index: Index) -> V
             (least, value) = (weight, column.name);
         }
     }
+    let is_name = |column: &Column<'_>| {
+        is_known(column.name)
+            || is_numbered(column.name, &names)
+            || is_series && cell::is_typed(column.name)
+            || column.shows_name()
+    };
     match sum {
         ..0 => Verdict::Data(value),
-        0..LIKELY => Verdict::Unclear,
+        0..LIKELY if columns.iter().any(is_name) || are_letters(&columns) => Verdict::Probable,
+        0..LIKELY => Verdict::Unknown,
         _ => Verdict::Header,
     }
 }
@@ -109,7 +128,7 @@ impl Column<'_> {
             };
         }
         let repeats = self.cells.iter().filter(|it| **it == name).count();
-        let is_common = repeats == 0 && cell::is_common_name(name);
+        let is_common = self.has_common_name();
         if is_counted {
             -CERTAIN
         } else if name.is_empty() {
@@ -128,14 +147,37 @@ impl Column<'_> {
                 false => -CERTAIN,
             }
         } else {
-            let differs_in_case = name.iter().all(|it| it.is_ascii_lowercase() || *it == b'_')
-                && self.has_only(|it| it.first().is_some_and(u8::is_ascii_uppercase));
-            match (is_common, differs_in_case) {
+            match (is_common, self.differs_in_case()) {
                 (true, true) => LIKELY,
                 (false, false) => 0,
                 _ => HINT,
             }
         }
+    }
+
+    /// Whether the first cell is a usual name, or lacks the type or shape of the cells below it.
+    fn shows_name(&self) -> bool {
+        let name = self.name;
+        let is_word = cell::starts_with_letter(name) && !cell::is_typed(name);
+        self.has_common_name()
+            || is_word && self.has_mostly(cell::is_typed)
+            || is_word && !cell::is_code(name) && self.has_mostly(cell::is_code)
+            || self.cells.len() >= CAPITALISED_MIN && self.differs_in_case()
+    }
+
+    /// A usual name is a value in a column of such names, as in a list of settings.
+    fn has_common_name(&self) -> bool {
+        cell::is_common_name(self.name)
+            && !self.cells.contains(&self.name)
+            && self.cells.iter().filter(|it| cell::is_common_name(it)).count() * 4
+                <= self.cells.len()
+    }
+
+    fn differs_in_case(&self) -> bool {
+        let is_lower = |it: &u8| it.is_ascii_lowercase() || it.is_ascii_digit() || *it == b'_';
+        self.name.first().is_some_and(u8::is_ascii_lowercase)
+            && self.name.iter().all(is_lower)
+            && self.has_only(|it| it.first().is_some_and(u8::is_ascii_uppercase))
     }
 
     /// Of typed cells, only a year, date or range can name a column, and only one of something else.
@@ -159,6 +201,16 @@ impl Column<'_> {
     fn has_only(&self, test: impl Fn(&[u8]) -> bool) -> bool {
         !self.cells.is_empty() && self.cells.iter().copied().all(test)
     }
+}
+
+/// Whether the names are single letters: a usual sequence such as `a,b` or `k,v`, or any above longer values.
+fn are_letters(columns: &[Column<'_>]) -> bool {
+    let is_letter = |text: &[u8]| matches!(text, [byte] if byte.is_ascii_alphabetic());
+    let named = || columns.iter().filter(|column| !column.name.is_empty());
+    let joined: String = named().map(|it| char::from(it.name[0].to_ascii_lowercase())).collect();
+    let is_usual = joined.len() > 1 && "abcdefghijklmnopqrstuvwxyz kv".contains(&joined);
+    named().all(|column| is_letter(column.name))
+        && (is_usual || named().all(|it| !it.cells.is_empty() && !it.has_mostly(is_letter)))
 }
 
 /// Whether the typed names are regular years, dates or ranges above amounts, or the default names of pandas.

@@ -11,6 +11,7 @@ use jangbu_terminal::explain::BadUsage;
 use jangbu_terminal::output::visible;
 use serde_json::{Map, Value};
 
+use super::times::Times;
 use crate::Resolved;
 
 /// A schema and, for Protobuf, one of its messages.
@@ -23,6 +24,7 @@ pub struct Target {
     columns: Vec<String>,
     /// Their types.
     kinds: Vec<ColumnType>,
+    pub(super) times: Times,
 }
 
 pub(super) fn invalid_json(error: serde_json::Error) -> String {
@@ -47,7 +49,8 @@ impl Target {
         let _ = schema.encode(&Value::Object(Map::new()), options, &mut payload);
         let typed = schema.columns(&payload).unwrap_or_default();
         let (columns, kinds) = typed.into_iter().map(|column| (column.name, column.kind)).unzip();
-        Ok(Self { resolved, subject: subject.to_owned(), message, columns, kinds })
+        let times = Times::of(schema);
+        Ok(Self { resolved, subject: subject.to_owned(), message, columns, kinds, times })
     }
 
     /// The schema's language.

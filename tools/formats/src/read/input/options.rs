@@ -87,6 +87,11 @@ impl Options {
         self.args.key.as_deref()
     }
 
+    /// Whether `--key` or a schema names this column.
+    pub(in crate::read) fn names_column(&self, name: &str) -> bool {
+        self.key() == Some(name) || self.encoder.as_deref().is_some_and(|it| it.has_field(name))
+    }
+
     pub(in crate::read) fn has_value_schema(&self) -> bool {
         self.encoder.as_deref().is_some_and(Encoder::has_value_schema)
     }

@@ -110,6 +110,8 @@ fn titles_margins_and_empty_cells_are_read_as_in_csv() {
     assert!(read_sheet(&rows, &["--key", "id"]).unwrap_err().contains("use --skip-lines 3"));
     let bare = row(1, &["7", "x"]) + &row(2, &["8"]);
     assert!(read_sheet(&bare, &[]).unwrap_err().contains("looks like data"));
+    let words = row(1, &["alice", "paris"]) + &row(2, &["bob", "rome"]);
+    assert!(read_sheet(&words, &[]).unwrap_err().contains("could be data or a header"));
     let named = read_sheet(&bare, &["--columns", "a,b"]).unwrap();
     assert_eq!(named, [r#"{"a":"7","b":"x"}"#, r#"{"a":"8","b":""}"#]);
     assert_eq!(read_sheet(&rows, &["--key", "id", "--skip-lines", "2"]).unwrap(), wanted);

@@ -1,11 +1,13 @@
 //! Rows of a table as CSV, with a column for each top-level field.
 //!
 //! A field that a spreadsheet would evaluate gets an apostrophe in its column, and its exact value goes to `_extra`.
+//! So does a string that reads as JSON, such as `123`, if its field may have other types.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 
-use jangbu_schemas::Column;
+use jangbu_schemas::{Column, ColumnType};
+use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use serde_json::value::RawValue;
@@ -33,6 +35,8 @@ pub(super) struct Csv {
     file: Text,
     fields: Vec<Field>,
     has_header: bool,
+    /// The fields whose type does not tell whether a cell is a string.
+    mixed: BTreeSet<String>,
     /// The fields that are known to have gone to `_extra`.
     reported: BTreeSet<String>,
 }
@@ -40,7 +44,8 @@ pub(super) struct Csv {
 impl Csv {
     pub(super) fn new(file: Text, saved: Option<&Value>) -> anyhow::Result<Self> {
         let fields = saved.map(Vec::<Field>::deserialize).transpose()?.unwrap_or_default();
-        Ok(Self { file, fields, has_header: saved.is_some(), reported: BTreeSet::new() })
+        let (mixed, reported) = Default::default();
+        Ok(Self { file, fields, has_header: saved.is_some(), mixed, reported })
     }
 }
 
@@ -48,10 +53,13 @@ impl Sink for Csv {
     fn add(&mut self, schema: &Resolved, payload: &[u8]) -> bool {
         let columns = schema.schema.columns(payload).unwrap_or_default();
         let has_columns = !columns.is_empty();
-        for Column { name, .. } in columns {
+        for Column { name, kind } in columns {
             let can_grow = !self.has_header && self.fields.len() < FIELDS_MAX;
             if can_grow && is_safe_name(&name) && self.fields.iter().all(|it| it.name != name) {
-                self.fields.push(Field { name });
+                self.fields.push(Field { name: name.clone() });
+            }
+            if kind == ColumnType::Json && self.fields.iter().any(|it| it.name == name) {
+                self.mixed.insert(name);
             }
         }
         has_columns
@@ -82,8 +90,9 @@ impl Sink for Csv {
                 row.timestamp_ms.map(|ms| ms.to_string()),
                 row.key.clone().map(inert),
             ];
-            let own = fields.iter().zip(values);
-            let own: Vec<_> = own.map(|(it, json)| Some(text(it, json?, &mut members))).collect();
+            let own: Vec<_> = (fields.iter().zip(values))
+                .map(|(it, json)| Some(text(it, json?, &self.mixed, &mut members)))
+                .collect();
             for name in members.keys() {
                 if self.reported.len() < WARNINGS_MAX && self.reported.insert(name.clone()) {
                     warn(format!(
@@ -115,11 +124,19 @@ fn is_safe_name(name: &str) -> bool {
 }
 
 /// The cell of a field, which is added to `members` unless the cell holds it exactly.
-fn text<'a>(field: &Field, json: &'a RawValue, members: &mut Members<'a>) -> Cow<'a, str> {
+fn text<'a>(
+    field: &Field,
+    json: &'a RawValue,
+    mixed: &BTreeSet<String>,
+    members: &mut Members<'a>,
+) -> Cow<'a, str> {
     let text = unquoted(json.get());
-    if !is_formula(&text) {
-        return text;
+    let needs_apostrophe = is_formula(&text);
+    let is_ambiguous = json.get().starts_with('"')
+        && mixed.contains(&field.name)
+        && serde_json::from_str::<IgnoredAny>(&text).is_ok();
+    if needs_apostrophe || is_ambiguous {
+        members.insert(field.name.clone(), json);
     }
-    members.insert(field.name.clone(), json);
-    format!("'{text}").into()
+    if needs_apostrophe { format!("'{text}").into() } else { text }
 }

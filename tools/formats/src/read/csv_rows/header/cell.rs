@@ -19,12 +19,42 @@ pub(super) fn is_null(cell: &[u8]) -> bool {
     cell.is_empty() || is_one_of(cell, "- ? \\N na n/a nan none null unknown")
 }
 
-/// Whether a cell is among the most usual names of columns.
+/// Words that commonly name a column and are rarely a value. Those before the `|` also end a name of several words.
+const NAMES: &str = "address amount code count date desc description email id name number status text timestamp \
+    title type url uuid | account action actor age answer area author body brand category city col color colour \
+    column comment comments company content country currency customer day department diagnosis domain event field \
+    file filename first firstname gender genre headers host hostname item key kind label lang language last lastname \
+    level location message month msg nation note notes owner path payload phone price product quantity question \
+    reason region remark role sentence sex sku source state street subject summary surname tag tags target team time \
+    topic town username val value word year apellido ciudad nombre nom prénom ville nome cidade naam nachname ort \
+    stadt vorname wert имя город 名前 名称 姓名 이름 주소";
+
+/// The words of a column's name; a longer cell is prose.
+const NAME_WORDS_MAX: usize = 3;
+
+/// Whether a cell is, or is built from, a usual name of a column: `E-mail`, `userId`, `Job Title`, but not `Mexico City`.
 pub(super) fn is_common_name(cell: &[u8]) -> bool {
-    const NAMES: &str = "age amount area category city country day description email gender item key label month \
-                         price product quantity region sex state status time timestamp title value year";
-    let last_word = cell.rsplit(|byte| b" _.-".contains(byte)).next().unwrap_or(cell);
-    is_one_of(cell, NAMES) || is_one_of(last_word, "code date id name type")
+    let without_unit = cell.split(|byte| *byte == b'(').next().unwrap_or(cell).trim_ascii();
+    let words: Vec<&[u8]> = without_unit
+        .chunk_by(|a, b| {
+            is_letter(a) && is_letter(b) && !(a.is_ascii_lowercase() && b.is_ascii_uppercase())
+        })
+        .filter(|run| starts_with_letter(run))
+        .take(NAME_WORDS_MAX + 1)
+        .collect();
+    let Some(last) = words.last().filter(|_| words.len() <= NAME_WORDS_MAX) else { return false };
+    let is_identifier = !without_unit.contains(&b' ');
+    is_one_of(&words.concat(), NAMES)
+        || is_one_of(last, NAMES.split('|').next().unwrap_or_default())
+        || is_identifier && words.iter().all(|word| is_one_of(word, NAMES))
+}
+
+/// Whether a cell is a code, path, host or amount rather than words.
+pub(super) fn is_code(cell: &[u8]) -> bool {
+    let is_mark = |byte: &u8| byte.is_ascii_digit() || b"./\\:@#$%{[".contains(byte);
+    // A final full stop ends a sentence or an abbreviation.
+    let inner = cell.strip_suffix(b".").unwrap_or(cell);
+    inner.first().is_some_and(is_mark) || !inner.contains(&b' ') && inner.iter().any(is_mark)
 }
 
 fn is_one_of(cell: &[u8], words: &str) -> bool {

@@ -98,7 +98,39 @@ domain,path / example.com,/usr/bin
 k,,n / a,1,5 / a,2,6
 zone,NA,EU / x,1,2
 이름,2020년 / 서울,12
+name,city / alice,paris
+key,value / name,alice / city,paris
+id,text / a,hello
+First Name,E-mail / Ada,none yet
+a,b / x,y
+k,v / a,b
+s,p,o / ada,knows,bob
+Name;Stadt / Ada;Köln
+sku,desc / lamp,a lamp
+userId,mood / ada,glad
+customer_city,mood / paris,glad
+Price (net),mood / low,glad
+fruit,taste / Apple,sweet / Lime,sour / Fig,sweet
+plane,airline / N14228,United
 id,city";
+
+const UNKNOWN: &str = r"alice,paris / bob,rome
+alice,paris
+alice / bob
+a / b / c
+Alice,Paris / Bob,Rome
+alice,Paris / Bob,Rome
+alice,F / bob,M
+a,x / b,y
+A,apple / B,banana
+alice,user / bob,admin
+Mexico City,Mexico / Paris,France
+Suriname,Paramaribo / Peru,Lima
+Ada,Product Owner / Bob,Engineer
+ada,please confirm your email address / bob,see you at 5
+ada,hello / bob,Thanks.
+add_item,bob / page_view,ada
+name,alice / pet,cat / city,paris";
 
 fn read(table: &str, options: &Options) -> Result<Vec<String>, String> {
     let text = table.replace(" / ", "\n") + "\n";
@@ -114,6 +146,19 @@ fn a_first_row_of_values_is_refused() {
 }
 
 #[test]
+fn a_first_row_without_evidence_is_refused_until_a_flag_decides() {
+    for table in UNKNOWN.lines() {
+        let error = read(table, &Options::for_test(&[])).expect_err(table);
+        assert!(error.contains("could be data or a header"), "{table}: {error}");
+        assert!(error.contains("--has-header") && error.contains("--columns"), "{error}");
+    }
+    let count = |flags| read("fruit,taste / fig,sweet", &Options::for_test(flags)).unwrap().len();
+    assert_eq!(count(&["--has-header"]), 1);
+    assert_eq!(count(&["--key", "fruit"]), 1);
+    assert_eq!(count(&["--columns", "a,b"]), 2);
+}
+
+#[test]
 fn a_first_row_of_names_is_the_header() {
     for table in HEADERS.lines() {
         let count = read(table, &Options::for_test(&[])).map(|rows| rows.len());
@@ -123,11 +168,12 @@ fn a_first_row_of_names_is_the_header() {
 
 #[test]
 fn files_of_one_load_share_a_name_unless_both_clearly_have_a_header() {
-    let (named, bare) = ("id,n / 1,2", "Bob,Smith / Cy,Jones");
+    let (named, bare) = ("id,n / 1,2", "Bob,Price / Cy,Jones");
     for (first, second, flags, is_read) in [
         (named, bare, &[][..], false),
         (bare, named, &[], false),
-        ("Al,Lee / Jo,Kim", bare, &[], false),
+        ("Al,Day / Jo,Kim", bare, &[], false),
+        ("shop,fare / x,7", "shop,fare", &[], true),
         (named, bare, &["--has-header"], true),
         (named, "N,remark / x,y", &[], true),
         (named, "shop,fare / x,7", &[], true),
