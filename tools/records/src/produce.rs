@@ -23,9 +23,10 @@ pub(crate) mod transaction;
 mod writer;
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use anyhow::{bail, ensure};
+use anyhow::{Context, bail, ensure};
 use futures_util::future::LocalBoxFuture;
 use jangbu_cli::ProduceArgs;
 use jangbu_client::{BatchDelivery, Client, Error, ProducerConfig, Record};
@@ -37,7 +38,7 @@ use jangbu_formats::read::input::{Counter, Options, Row};
 use jangbu_formats::read::limits::SizeLimit;
 use jangbu_formats::read::{Command, Flags, open};
 use jangbu_terminal::explain::{BadRow, BadUsage};
-use jangbu_terminal::output::counted;
+use jangbu_terminal::output::{counted, visible};
 use jangbu_terminal::progress::{Progress, Unit};
 
 use destination::Destination;
@@ -78,6 +79,17 @@ struct Place {
     line: u64,
 }
 
+/// The first row of a delivery. As the context of the first one that has failed, it says where to resume.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "{}:{line}: the input before this line is written, and some later rows may be",
+    visible(input)
+)]
+struct Start {
+    input: Arc<str>,
+    line: u64,
+}
+
 /// A run of `produce` so far.
 struct Run<'a> {
     args: &'a ProduceArgs,
@@ -85,7 +97,7 @@ struct Run<'a> {
     /// `None` if a first pass has checked all rows.
     unchecked: Option<Placement<'a>>,
     producer: Writer,
-    deliveries: VecDeque<BatchDelivery>,
+    deliveries: VecDeque<(BatchDelivery, Start)>,
     written: Written,
     progress: Option<Progress>,
     /// None when records go out as fast as they come.
@@ -238,7 +250,13 @@ impl Run<'_> {
     async fn load(&mut self, batches: Batches, read: &Counter) -> anyhow::Result<()> {
         let Writer::Transactional(transaction) = &self.producer else {
             let sent = self.send_all(batches, read).await;
-            return sent.and(self.flush().await);
+            let flushed = self.flush().await;
+            // A failed delivery precedes any bad row, and the first one says what is written.
+            return match sent {
+                Err(error) if error.is::<Start>() => Err(error),
+                _ if flushed.as_ref().is_err_and(anyhow::Error::is::<Start>) => flushed,
+                sent => sent.and(flushed),
+            };
         };
         let interruption = transaction.interruption();
         // Only input of known size shows progress.
@@ -289,10 +307,10 @@ impl Run<'_> {
         self.keep_rate(batch.rows.len()).await;
         let split = |Row { record, partition, line }| (record, Place { partition, line });
         let (records, places): (Vec<_>, Vec<_>) = batch.rows.into_iter().map(split).unzip();
-        let mut rest = &*records;
+        let (input, mut rest) = (Arc::from(batch.name), &*records);
         for places in places.chunk_by(|a, b| a.partition == b.partition) {
             let (records, others) = rest.split_at(places.len());
-            self.send_records(&batch.name, places, records).await?;
+            self.send_records(&input, places, records).await?;
             rest = others;
         }
         if let Some(progress) = self.progress.as_mut().filter(|progress| progress.is_due()) {
@@ -306,7 +324,7 @@ impl Run<'_> {
     /// Sends records of an input that go to one partition, or each to that of its key.
     async fn send_records(
         &mut self,
-        input: &str,
+        input: &Arc<str>,
         places: &[Place],
         records: &[Record],
     ) -> anyhow::Result<()> {
@@ -315,8 +333,9 @@ impl Run<'_> {
         if matches!(sending, Ok(_) | Err(Error::UnknownPartition { .. })) {
             self.destination.note_found().await;
         }
+        let start = |place: &Place| Start { input: Arc::clone(input), line: place.line };
         match sending {
-            Ok(delivery) => self.deliveries.push_back(delivery),
+            Ok(delivery) => self.deliveries.push_back((delivery, start(&places[0]))),
             // None of them was taken: those before the one at fault are sent, and that one is named.
             Err(Error::RecordTooLarge { .. }) => {
                 for (place, record) in places.iter().zip(records) {
@@ -325,7 +344,7 @@ impl Run<'_> {
                         Err(Error::RecordTooLarge { .. }) => {
                             return Err(BadRow::new(input, place.line, self.limit.reason()).into());
                         }
-                        sending => self.deliveries.push_back(sending?),
+                        sending => self.deliveries.push_back((sending?, start(place))),
                     }
                 }
             }
@@ -337,8 +356,11 @@ impl Run<'_> {
     /// Awaits the oldest deliveries until only `keep` are left.
     async fn settle(&mut self, keep: usize) -> anyhow::Result<()> {
         while self.deliveries.len() > keep {
-            if let Some(delivery) = self.deliveries.pop_front() {
-                self.written.add(&delivery.await?);
+            let Some((delivery, start)) = self.deliveries.pop_front() else { break };
+            match (delivery.await, &self.producer) {
+                (Ok(ranges), _) => self.written.add(&ranges),
+                (Err(error), Writer::Plain(_)) => return Err(error).context(start),
+                (Err(error), Writer::Transactional(_)) => bail!(error),
             }
         }
         Ok(())

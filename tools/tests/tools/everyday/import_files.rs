@@ -30,10 +30,10 @@ fn records(broker: &Broker) -> String {
 #[test]
 fn a_hive_directory_adds_its_columns_and_one_can_be_the_key() {
     let (broker, dir) = (Broker::get(), TempDir::new().unwrap());
-    file(&dir, "day=1/a.csv.gz", gzip("n\nx\n"));
+    file(&dir, "day=1/a.csv.gz", gzip("n\n7\n"));
     file(&dir, "day=2/b.jsonl", "{\"n\":\"y\"}\n");
     broker.ok(&["produce", broker.topic(1), dir.path().to_str().unwrap(), "--key", "day"]);
-    assert_eq!(records(&broker), "1 {\"n\":\"x\",\"day\":\"1\"}\n2 {\"n\":\"y\",\"day\":\"2\"}\n");
+    assert_eq!(records(&broker), "1 {\"n\":\"7\",\"day\":\"1\"}\n2 {\"n\":\"y\",\"day\":\"2\"}\n");
 }
 
 #[test]
@@ -204,4 +204,22 @@ fn a_topic_that_is_created_automatically_gets_a_note_with_the_nearest_name() {
     assert_ended(&broker.feed(&["produce", &typo], "a\n"), 0, &note);
     let again = error(&broker.feed(&["produce", &typo], "a\n"));
     assert!(again.starts_with("1 record written") && again.contains(" 1 batch,"), "{again}");
+}
+
+#[test]
+fn a_refused_batch_names_the_line_before_which_all_input_is_written() {
+    let (broker, dir) = (Broker::get(), TempDir::new().unwrap());
+    broker.ok(&["topic", "create", &broker.name, "--config", "cleanup.policy=compact"]);
+    // A compacted topic refuses a record without a key. The bad row after it must not hide that.
+    let row = |key: Option<&str>| {
+        format!("{}\n", serde_json::json!({"key": key, "value": "v", "headers": {}}))
+    };
+    let keyed = row(Some("k")).repeat(1200);
+    let path = file(&dir, "rows.jsonl", keyed + &row(None) + "{\n");
+    let output = broker.run(&["produce", &broker.name, &path]);
+    assert_ended(&output, 1, "the input before this line is written");
+    let error = error(&output);
+    let line = error.split("rows.jsonl:").nth(1).and_then(|rest| rest.split(':').next());
+    let line: usize = line.unwrap().parse().unwrap();
+    assert!(line <= 1201 && records(&broker).lines().count() >= line - 1, "{error}");
 }
