@@ -85,10 +85,11 @@ async fn look_up(
     decoder: &mut Decoder,
     json: bool,
 ) -> anyhow::Result<()> {
-    let search = match &args.key_schema.key_schema {
+    let mut search = match &args.key_schema.key_schema {
         Some(subject) => encoded::search(client, args, subject, |key| key_query(args, key)).await?,
         None => client.search(&args.topic, &key_query(args, args.key.clone().into())).await?,
     };
+    forget_tombstones(client, args, &mut search).await;
     let answer = &search.answer;
     if answer.records.is_empty() {
         return Err(NotFound::from(missing(args, &search)).into());
@@ -109,6 +110,23 @@ async fn look_up(
         value(&mut out, args, found, &decoder.decode(found).await?, json)?;
     }
     Ok(out.flush()?)
+}
+
+/// If the key is deleted, keeps only the other partitions that may have a value: tombstones agree in any order.
+async fn forget_tombstones(client: &Client, args: &GetArgs, search: &mut KeySearch) {
+    let is_deleted =
+        |records: &[Received]| records.first().is_some_and(|it| it.record.value.is_none());
+    if args.history.is_some() || !is_deleted(&search.answer.records) {
+        return;
+    }
+    let key = search.answer.records[0].record.key.clone().unwrap_or_default();
+    for partition in std::mem::take(&mut search.other_partitions) {
+        let query = key_query(args, key.clone()).partition(partition);
+        let found = client.search(&args.topic, &query).await;
+        if !found.is_ok_and(|found| is_deleted(&found.answer.records)) {
+            search.other_partitions.push(partition);
+        }
+    }
 }
 
 /// What the arguments say about any query.

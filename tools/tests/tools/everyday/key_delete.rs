@@ -4,7 +4,7 @@ use jangbu_client::Partitioner;
 use serde_json::json;
 use tempfile::TempDir;
 
-use super::{Broker, assert_ended, lines};
+use super::{Broker, assert_ended, error, lines};
 use crate::harness::Cli;
 
 #[test]
@@ -58,4 +58,25 @@ fn a_null_value_is_checked_like_a_tombstone_where_it_deletes_its_key() {
         broker.ok_with(&load, &(row("bob", Some("v")).repeat(600) + &row("bob", None)));
         broker.ok_with(&[&load[..], &["-p", other.as_str()]].concat(), &row("ada", None));
     }
+}
+
+#[test]
+fn get_warns_about_a_deleted_key_only_while_another_partition_has_a_value() {
+    let broker = Broker::get();
+    let topic = broker.name.as_str();
+    let create =
+        ["topic", "create", topic, "--partitions", "3", "--config", "cleanup.policy=compact"];
+    broker.ok(&create);
+    let put = |partition, timestamp: i64, value: Option<&str>| {
+        let row = json!({ "key": "ada", "value": value, "headers": {}, "timestamp": timestamp });
+        broker.ok_with(&["produce", topic, "--format", "json", "-p", partition], &row.to_string());
+    };
+    put("0", 1_700_000_000_000, Some("a"));
+    put("1", 1_700_000_001_000, Some("b"));
+    put("2", 1_700_000_002_000, None);
+    assert_ended(&broker.run(&["get", topic, "ada"]), 5, "also exists in partitions 0, 1");
+    broker.ok(&["key", "delete", topic, "ada"]);
+    let deleted = broker.run(&["get", topic, "ada"]);
+    assert_ended(&deleted, 5, "was deleted by the tombstone");
+    assert!(!error(&deleted).contains("warning"), "{}", error(&deleted));
 }
