@@ -69,3 +69,16 @@ fn a_link_leads_to_its_own_device_and_results_of_0_5_0_are_compared() {
     assert_ne!(all["verdict"]["outcome"], "same_device");
     assert_eq!(all["verdict"]["passes"].as_array().unwrap().len(), 3, "a warm scan uses no disk");
 }
+
+#[test]
+fn a_run_removes_the_directory_of_a_killed_run_but_not_one_in_use() {
+    let dir = site();
+    // No process has such an id.
+    let names = ["scratch-4000000000", "scratch-4000000001", "4000000002"];
+    let paths = names.map(|name| dir.path().join(format!("a/jangbu-bench-{name}")));
+    paths.iter().for_each(|path| fs::create_dir_all(path.join("store")).unwrap());
+    let in_use = fs::File::open(&paths[1]).unwrap();
+    in_use.lock().unwrap();
+    bench(&dir, "a --workload=append --rounds=1").unwrap();
+    assert_eq!(paths.map(|path| path.exists()), [false, true, true]);
+}

@@ -1,5 +1,6 @@
 //! A directory that is measured, with the device and the file system under it.
 
+use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::MetadataExt;
@@ -16,7 +17,7 @@ pub(super) struct Disk {
     pub directory: String,
     /// `None` without `/proc`.
     pub mount: Option<Mount>,
-    /// Equal for directories on one device. `st_dev` alone would tell the subvolumes of Btrfs apart.
+    /// Equal for directories on one disk. `st_dev` alone would tell its partitions and the subvolumes of Btrfs apart.
     pub device_id: String,
     pub is_in_memory: bool,
 }
@@ -39,7 +40,7 @@ impl Disk {
         Ok(Self {
             dir: dir.to_owned(),
             directory: absolute.components().collect::<PathBuf>().display().to_string(),
-            device_id: mount.as_ref().map_or_else(|| own.to_string(), |it| it.number.clone()),
+            device_id: mount.as_ref().map_or_else(|| own.to_string(), Mount::device_id),
             mount,
             is_in_memory: jangbu_engine::platform::is_in_memory(dir),
         })
@@ -70,7 +71,30 @@ pub(super) fn describe(disk: &Value) -> Option<String> {
     })
 }
 
+/// The disks below a block device's directory in sysfs: that of a partition, or those of a logical volume or an array.
+fn disks_below(device: &Path) -> BTreeSet<PathBuf> {
+    let Ok(mut device) = device.canonicalize() else { return BTreeSet::new() };
+    if device.join("partition").exists() {
+        device.pop();
+    }
+    let parts = fs::read_dir(device.join("slaves")).into_iter().flatten().flatten();
+    let disks: BTreeSet<_> = parts.flat_map(|part| disks_below(&part.path())).collect();
+    if disks.is_empty() { BTreeSet::from([device]) } else { disks }
+}
+
 impl Mount {
+    fn device_id(&self) -> String {
+        let mut disks = disks_below(&Path::new("/sys/dev/block").join(&self.number));
+        // Btrfs has a number of its own.
+        if disks.is_empty()
+            && let Ok(source) = fs::canonicalize(&self.device)
+            && let Ok(name) = source.strip_prefix("/dev")
+        {
+            disks = disks_below(&Path::new("/sys/class/block").join(name));
+        }
+        if disks.is_empty() { self.number.clone() } else { format!("{disks:?}") }
+    }
+
     /// Asks the kernel for the mount's id, since symbolic links and stacked mounts make a path ambiguous.
     fn of(dir: &File) -> Option<Self> {
         let info = fs::read_to_string(format!("/proc/self/fdinfo/{}", dir.as_raw_fd())).ok()?;
@@ -98,7 +122,23 @@ impl Mount {
 
 #[cfg(test)]
 mod tests {
-    use super::Mount;
+    use std::fs;
+
+    use super::{Mount, disks_below};
+    use crate::engine::scratch::Scratch;
+
+    #[test]
+    fn partitions_and_logical_volumes_belong_to_their_disk() {
+        let sys = Scratch::under(&std::env::temp_dir()).unwrap();
+        for path in ["sda/sda1/partition", "sda/sda2/partition", "sdb/slaves", "dm-0/slaves"] {
+            fs::create_dir_all(sys.join(path)).unwrap();
+        }
+        std::os::unix::fs::symlink("../../sda/sda2", sys.join("dm-0/slaves/sda2")).unwrap();
+        let [disk, partition, volume, other] =
+            ["sda", "sda/sda1", "dm-0", "sdb"].map(|name| disks_below(&sys.join(name)));
+        assert_eq!([&partition, &volume], [&disk; 2]);
+        assert_ne!(other, disk);
+    }
 
     #[test]
     fn subvolumes_have_one_device_and_a_mount_point_may_have_spaces() {

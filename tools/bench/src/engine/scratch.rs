@@ -8,30 +8,57 @@ use std::path::{Path, PathBuf};
 use anyhow::Context;
 use jangbu_terminal::output;
 
-/// A directory that goes with this value.
-pub(super) struct Scratch(PathBuf);
+/// A process id follows it.
+const PREFIX: &str = "jangbu-bench-scratch-";
+
+/// A directory that goes with this value, or with the next run if this one is killed.
+pub(super) struct Scratch {
+    path: PathBuf,
+    /// Tells other runs that the directory is in use, also those of other PID namespaces.
+    _lock: File,
+}
 
 impl Scratch {
     pub(super) fn under(dir: &Path) -> anyhow::Result<Self> {
-        let path = dir.join(format!("jangbu-bench-{}", std::process::id()));
-        fs::create_dir(&path)
-            .with_context(|| format!("cannot create a directory in {}", dir.display()))?;
-        Ok(Self(path))
+        let context = || format!("cannot create a directory in {}", dir.display());
+        for entry in fs::read_dir(dir).with_context(context)?.flatten() {
+            // That of another user stays.
+            let _ = remove_if_abandoned(&entry);
+        }
+        let path = dir.join(format!("{PREFIX}{}", std::process::id()));
+        fs::create_dir(&path).with_context(context)?;
+        let lock = File::open(&path).with_context(context)?;
+        // Where the file system has no locks, no other run gets one either.
+        let _ = lock.try_lock();
+        Ok(Self { path, _lock: lock })
     }
+}
+
+fn remove_if_abandoned(entry: &fs::DirEntry) -> io::Result<()> {
+    let name = entry.file_name();
+    let owner = name.to_str().and_then(|name| name.strip_prefix(PREFIX)?.parse::<u32>().ok());
+    // A live process may be about to lock it.
+    let has_ended = |id| id == std::process::id() || !Path::new(&format!("/proc/{id}")).exists();
+    if owner.is_some_and(has_ended) && entry.file_type()?.is_dir() {
+        let lock = File::open(entry.path())?;
+        lock.try_lock()?;
+        fs::remove_dir_all(entry.path())?;
+    }
+    Ok(())
 }
 
 impl std::ops::Deref for Scratch {
     type Target = Path;
 
     fn deref(&self) -> &Path {
-        &self.0
+        &self.path
     }
 }
 
 impl Drop for Scratch {
     fn drop(&mut self) {
-        if let Err(error) = fs::remove_dir_all(&self.0) {
-            output::warning(&format!("cannot remove {}: {error}", self.0.display()), false);
+        if let Err(error) = fs::remove_dir_all(&self.path) {
+            output::warning(&format!("cannot remove {}: {error}", self.path.display()), false);
         }
     }
 }
