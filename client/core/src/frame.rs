@@ -22,12 +22,16 @@ const TLS_ALERT: [u8; 2] = [21, 3];
 /// The body length that a frame's first four bytes claim.
 ///
 /// # Errors
-/// [`Error::Malformed`] if it is negative, shorter than a correlation id, or above `max`; [`Error::Unreachable`] if it is a TLS alert.
+/// [`Error::Malformed`] if it is negative, shorter than a correlation id, or above `max`; [`Error::Unreachable`] if it is a TLS alert;
+/// [`Error::Disconnected`] if it begins an HTTP response.
 fn body_bytes(prefix: [u8; 4], max: usize) -> Result<usize> {
     let claimed = i32::from_be_bytes(prefix);
     match usize::try_from(claimed) {
         Ok(bytes) if (4..=max).contains(&bytes) => Ok(bytes),
         _ if prefix[..2] == TLS_ALERT => Err(Error::tls("the broker", "the listener requires TLS")),
+        _ if prefix == *b"HTTP" => Err(lost(std::io::Error::other(
+            "the address responds with HTTP, so it is not a Kafka listener",
+        ))),
         _ => {
             let reason = format!("length {claimed} is outside the range of 4 to {max} bytes");
             Err(Error::malformed("a response frame", reason))
@@ -142,6 +146,12 @@ mod tests {
         // What Kafka 4.3 sends.
         let error = read_all(&[21, 3, 3, 0, 2, 2, 80], 1 << 20).unwrap_err();
         assert!(error.to_string().contains("the listener requires TLS"), "{error}");
+    }
+
+    #[test]
+    fn an_http_port_is_recognised() {
+        let error = read_all(b"HTTP/1.1 400 Bad Request\r\n", 1 << 20).unwrap_err();
+        assert!(error.to_string().contains("responds with HTTP"), "{error}");
     }
 
     #[test]

@@ -156,7 +156,7 @@ fn registry_hint(error: &schema::Error) -> Option<&'static str> {
         schema::Error::Unreachable { .. } => {
             "check that the registry is running, or specify another with --registry URL"
         }
-        schema::Error::BadResponse { .. } | schema::Error::Rejected { code: 404, .. } => {
+        schema::Error::Rejected { code: 404, .. } => {
             "check the URL; jangbu serves its registry at http://HOST:9600/registry"
         }
         schema::Error::Rejected { status: 401, .. } => {
@@ -245,6 +245,9 @@ fn hint(error: &anyhow::Error) -> Option<&'static str> {
     match error {
         Error::Unreachable { reason, .. } if reason.contains("may not use TLS") => {
             Some("check the port, or connect without --tls, --tls-ca and --tls-cert")
+        }
+        Error::Unreachable { reason, .. } if reason.contains("responds with HTTP") => {
+            Some("specify the broker's Kafka port, which is 9092 by default")
         }
         Error::Unreachable { .. } => Some(
             "start a node with `jangbu serve`, or specify a running broker with --brokers HOST:PORT",

@@ -39,7 +39,9 @@ pub enum Error {
         message: String,
     },
     /// The response is too large, or is not that of a schema registry. Check the URL.
-    #[error("unexpected response from {url}: {reason}")]
+    #[error(
+        "unexpected response from {url}: {reason}; check the URL (jangbu serves its registry at http://HOST:9600/registry)"
+    )]
     BadResponse {
         /// The base URL.
         url: String,

@@ -90,6 +90,7 @@ async fn responses_of_other_servers_and_oversized_ones_are_refused() {
         let config = RegistryConfig::for_urls(&address).with_response_bytes_max(100);
         let error = Registry::new(config).unwrap().subjects(false).await.unwrap_err();
         assert!(matches!(error, Error::BadResponse { .. }), "{error}");
+        assert!(error.to_string().contains(":9600/registry"), "{error}");
     }
 }
 
