@@ -48,7 +48,7 @@ CASES = {
     "Consume and decode XML": "consume xml --decode",
     "Consume Avro to typed CSV": "consume table --decode --to out/events.csv",
     "Consume Avro to typed Parquet": "consume table --decode --to out/events.parquet",
-    "Produce typed Parquet": "produce parquet out/events.parquet",
+    "Produce typed Parquet": "produce parquet out/events.parquet --rows values",
     "Produce typed Parquet as Avro": "produce typed out/events.parquet --schema table",
     "Produce a JSON lines export": "produce json-dump out/dump.jsonl",
     "Produce a CSV export": "produce csv-dump out/dump.csv",
