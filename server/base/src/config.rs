@@ -25,7 +25,6 @@ pub mod values;
 pub use address::{all_interfaces, is_all_interfaces, parse_listen_address};
 pub use cluster::{Role, parse_nodes, voter_count, write_nodes};
 pub use settings::Config;
-pub use tables::read_secret;
 pub use units::{format_duration_ms, parse_bytes, parse_duration_ms};
 
 /// A topic may not have more partitions than this on one node: each is a Raft group.

@@ -153,8 +153,17 @@ pub fn check_change(
         return Ok(());
     }
     let settings = TopicSettings::new(after, broker.controller.image().own_configs());
-    if config.is_latest && !settings.is_ok_and(|settings| settings.compact) {
-        return invalid("jangbu.table=latest needs cleanup.policy=compact");
+    if TableConfig::of(before).is_some_and(|old| old.is_latest != config.is_latest) {
+        return invalid(
+            "a table cannot change its mode; set jangbu.table=none, delete the table, and then set the new mode",
+        );
+    }
+    if config.is_latest != settings.is_ok_and(|settings| settings.compact) {
+        return invalid(if config.is_latest {
+            "jangbu.table=latest needs cleanup.policy=compact"
+        } else {
+            "jangbu.table=append would miss the records that cleanup.policy=compact removes; a compacted topic needs jangbu.table=latest"
+        });
     }
     if config.is_latest && config.retention_ms.is_some() {
         return invalid("jangbu.table.retention.ms applies only to jangbu.table=append");

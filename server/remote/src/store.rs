@@ -58,6 +58,8 @@ pub struct Store {
     /// How long a request is repeated while a server is unavailable.
     patience: Duration,
     yields: bool,
+    /// Whether only the owner gets access to new files and directories.
+    is_private: bool,
 }
 
 impl fmt::Debug for Store {
@@ -93,7 +95,14 @@ impl Store {
 
     pub(crate) fn new(client: Client, prefix: Path) -> Self {
         let (client, prefix) = (Arc::new(client), Arc::new(prefix));
-        Self { client, prefix, is_read_only: false, patience: Duration::ZERO, yields: false }
+        Self {
+            client,
+            prefix,
+            is_read_only: false,
+            patience: Duration::ZERO,
+            yields: false,
+            is_private: true,
+        }
     }
 
     /// The part of this root that belongs to a cluster.
@@ -117,6 +126,12 @@ impl Store {
     #[must_use]
     pub fn yielding(&self, yields: bool) -> Self {
         Self { yields, ..self.clone() }
+    }
+
+    /// A handle whose new files and directories follow the umask, for data that other programs read.
+    #[must_use]
+    pub fn with_umask(&self) -> Self {
+        Self { is_private: false, ..self.clone() }
     }
 
     pub fn url(&self) -> String {

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use jangbu_boxed::boxed;
 use jangbu_remote::Store;
-pub use rest::{Rest, RestAuth, RestSettings};
+pub use rest::{Rest, RestAuth, RestSettings, Secret};
 use serde_json::{Value, json};
 
 use crate::format::metadata::{Metadata, Update};

@@ -231,9 +231,10 @@ fn checked_mode(metadata: &Metadata, settings: &Settings) -> Result<Mode> {
     let mode: Mode = mode.parse().map_err(Error::Invalid)?;
     match settings.mode {
         _ if *topic != settings.topic => Err(invalid(format!("holds the topic {topic:?}"))),
-        Some(wanted) if wanted != mode => {
-            Err(invalid(format!("has the mode {mode}, not {wanted}")))
-        }
+        Some(wanted) if wanted != mode => Err(Error::Invalid(format!(
+            "the table at {} has the mode {mode}, not {wanted}; to rebuild it, stop its writer or set jangbu.table=none, delete the table, and start again",
+            metadata.location
+        ))),
         _ => Ok(mode),
     }
 }

@@ -28,7 +28,7 @@ mod status;
 mod sync;
 mod table;
 
-pub use catalog::{Destination, OpenStore, Rest, RestAuth, RestSettings};
+pub use catalog::{Destination, OpenStore, Rest, RestAuth, RestSettings, Secret};
 pub use error::{Error, Result};
 pub use settings::{Mode, Settings};
 pub use table::{Table, Until};

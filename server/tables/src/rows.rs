@@ -35,6 +35,8 @@ const COLUMN_BYTES: usize = 256;
 const TIMESTAMPS_MS: Range<i64> = -62_135_596_800_000..253_402_300_800_000;
 pub(crate) const DAY_MS: i64 = 86_400_000;
 
+const NO_REGISTRY: &str = "the brokers serve none; name one (--registry)";
+
 /// Batches in the order of their records. Earlier ones may lack columns.
 pub(crate) type Days = BTreeMap<Option<i32>, Vec<RecordBatch>>;
 
@@ -111,18 +113,18 @@ impl Rows {
         self.bytes
     }
 
-    /// Returns whether the record could be decoded. `resolver` has the reason if there is no registry.
+    /// Returns whether the record could be decoded.
     pub(crate) async fn push(
         &mut self,
         received: &Received,
         checksum: i32,
-        resolver: &Result<Resolver, String>,
+        resolver: &Result<Option<Resolver>, String>,
     ) -> Result<bool> {
         let record = &received.record;
         let mut key = unframe(record.key.as_ref(), &record.headers, KEY_HEADER);
-        let value = unframe(record.value.as_ref(), &record.headers, VALUE_HEADER);
+        let mut value = unframe(record.value.as_ref(), &record.headers, VALUE_HEADER);
         match resolver {
-            Ok(resolver) => {
+            Ok(Some(resolver)) => {
                 if !self.keys.is_ready(&key) {
                     Box::pin(self.learn(true, &key, resolver)).await?;
                 }
@@ -130,14 +132,20 @@ impl Rows {
                     Box::pin(self.learn(false, &value, resolver)).await?;
                 }
             }
-            Err(reason) if matches!(value, Ok(Some(_))) => {
+            // A row has its key's bytes in any case.
+            _ if !matches!(value, Ok(Some(_))) => key = Ok(None),
+            // Any binary value can begin like a frame. Columns show that the table was written with a registry.
+            Ok(None) if self.layout.values.fields().is_empty() => {
+                key = Ok(None);
+                value = Err(format!("if it has a schema, that needs a registry: {NO_REGISTRY}"));
+            }
+            absent => {
                 let Received { topic, partition, offset, .. } = received;
+                let reason = absent.as_ref().err().map_or(NO_REGISTRY, String::as_str);
                 return Err(Error::Invalid(format!(
                     "offset {offset} of {topic}-{partition} has a schema, but there is no schema registry: {reason}"
                 )));
             }
-            // A row has its key's bytes in any case.
-            Err(_) => key = Ok(None),
         }
         let is_valid = self.append(received, checksum, &key, &value);
         let bytes = self.chunk.bytes.max(self.keys.bytes() + self.values.bytes());

@@ -67,6 +67,11 @@ impl Settings {
         }
     }
 
+    /// A table is behind once it has been incomplete for this long.
+    pub(crate) fn behind_ms(&self) -> i64 {
+        millis(self.interval).saturating_mul(3).max(60_000)
+    }
+
     /// One part in `parts` of the memory.
     pub(crate) fn share(&self, parts: u64) -> usize {
         usize::try_from(self.memory / parts).unwrap_or(usize::MAX)

@@ -13,7 +13,7 @@ use jangbu_client_core::{
 
 use crate::position::{Cursor, Position};
 use crate::settings::now_ms;
-use crate::{Error, Result, Settings};
+use crate::{Error, Mode, Result, Settings};
 
 /// The longest that a deleted row stays in a table of latest rows.
 const ERASURE_MAX_MS: i64 = 86_400_000;
@@ -37,6 +37,19 @@ impl Policy {
             tombstone_ms: time("delete.retention.ms"),
             erasure_ms: time("max.compaction.lag.ms").min(ERASURE_MAX_MS),
         })
+    }
+
+    /// A consumer cannot tell compacted records from transaction markers, so an `append` table could not report them as a gap.
+    pub(crate) fn check(self, topic: &str, mode: Mode) -> Result<()> {
+        Err(Error::Invalid(match (mode, self.is_compacted) {
+            (Mode::Latest, false) => {
+                format!("the mode latest needs cleanup.policy=compact on topic {topic}")
+            }
+            (Mode::Append, true) => format!(
+                "topic {topic} is compacted, so an append table would miss records; keep a new table in the mode latest (--mode latest)"
+            ),
+            _ => return Ok(()),
+        }))
     }
 }
 

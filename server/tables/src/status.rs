@@ -4,12 +4,9 @@ use jangbu_diagnostics::table::{TableGap, TableState, TableStatus};
 
 use crate::head::Head;
 use crate::position::Position;
-use crate::settings::{millis, now_ms};
+use crate::settings::now_ms;
 use crate::source::Survey;
 use crate::{Error, Settings};
-
-/// A table is behind after three intervals, but not before this.
-const BEHIND_MS: i64 = 60_000;
 
 /// The facts behind a status. Its state and lag follow from them and the time.
 #[derive(Debug, Clone, Default)]
@@ -64,7 +61,7 @@ impl Report {
         let mut status = self.status.clone();
         let waited_ms = self.complete_ms.map_or(0, |since| (now_ms() - since).max(0));
         // A writer that hangs no longer counts its lag.
-        let is_behind = waited_ms > millis(settings.interval).saturating_mul(3).max(BEHIND_MS);
+        let is_behind = waited_ms > settings.behind_ms();
         if status.lag_records > 0 || self.failure.is_some() || is_behind {
             status.lag_seconds = waited_ms.unsigned_abs() / 1000;
         }

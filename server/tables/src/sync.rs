@@ -148,8 +148,8 @@ impl<'a> Session<'a> {
                 self.is_stale = false;
             }
             // Readers keep the old rows of a table that is filled again for as long as memory allows.
-            let is_due =
-                has_reached && !has_caught_up || cycled.elapsed() >= interval && !self.is_refilling;
+            let is_due = has_reached && (!has_caught_up || self.ends_idle_period())
+                || cycled.elapsed() >= interval && !self.is_refilling;
             has_caught_up |= has_reached;
             if is_due || stop.is_cancelled() || self.survey.1.elapsed() >= SURVEY_PERIOD {
                 self.survey().await?;
@@ -166,6 +166,15 @@ impl<'a> Session<'a> {
                 self.cycle(interval / 2).await?;
             }
         }
+    }
+
+    /// An idle table commits nothing, so its position's time ages. Whoever compares it with a pending record that has an old
+    /// timestamp would find the table behind, so that record does not wait for the interval.
+    fn ends_idle_period(&self) -> bool {
+        self.head.position.as_ref().is_some_and(|committed| {
+            self.position.complete_ms - committed.complete_ms > self.table.settings.behind_ms() / 2
+                && committed.partitions != self.position.partitions
+        })
     }
 
     /// A long interval must not delay an erasure.
@@ -238,6 +247,7 @@ impl<'a> Session<'a> {
         self.commit().await?;
         if self.refreshed.elapsed() >= REFRESH_PERIOD {
             self.policy = Policy::of(client, &settings.topic).await?;
+            self.policy.check(&settings.topic, self.head.mode)?;
             let current = self.head.destination.load().await?.map(|(location, _)| location);
             if current.as_ref() != Some(&self.head.version.location) {
                 return Err(Error::Conflict);
@@ -260,6 +270,11 @@ impl<'a> Session<'a> {
         });
         if is_current {
             return Ok(());
+        }
+        if self.head.mode == Mode::Append && self.reader.has_skipped {
+            // Compaction may have been turned on since the policy was read.
+            let topic = &self.table.settings.topic;
+            Policy::of(&self.table.client, topic).await?.check(topic, Mode::Append)?;
         }
         let Position { overlap, partitions, .. } = &mut self.position;
         if overlap.take_if(|overlap| overlap.is_behind(partitions)).is_some() {
@@ -331,12 +346,8 @@ async fn load_or_create(table: &Table, policy: Policy) -> Result<Head> {
     let Table { destination, settings, .. } = table;
     let found = Head::load(destination, settings).await?;
     let mode = found.as_ref().map(|head| head.mode).or(settings.mode).unwrap_or(Mode::Append);
-    if mode == Mode::Latest && !policy.is_compacted {
-        let topic = &settings.topic;
-        return Err(Error::Invalid(format!(
-            "the mode latest needs cleanup.policy=compact on topic {topic}"
-        )));
-    } else if mode == Mode::Latest && settings.retention.is_some() {
+    policy.check(&settings.topic, mode)?;
+    if mode == Mode::Latest && settings.retention.is_some() {
         return Err(Error::Invalid(
             "a table in the mode latest has no retention of its own".into(),
         ));

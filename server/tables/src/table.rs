@@ -39,8 +39,8 @@ pub enum Until {
 /// A topic's table. Any number of processes may sync it at once, although only one makes progress at a time.
 pub struct Table {
     pub(crate) client: Client,
-    /// Or why there is no registry.
-    pub(crate) resolver: Result<Resolver, String>,
+    /// `None` if the cluster has no registry. An error says why its registry cannot be used.
+    pub(crate) resolver: Result<Option<Resolver>, String>,
     pub(crate) destination: Destination,
     pub(crate) settings: Settings,
     pub(crate) report: Mutex<Report>,
@@ -53,10 +53,10 @@ impl fmt::Debug for Table {
 }
 
 impl Table {
-    /// Sends no request. Without a registry, a value with a schema is an error that has the given reason.
+    /// Sends no request. `registry` is `None` if the cluster has none. An error in it ends a sync at the first value with a schema.
     pub fn new(
         client: Client,
-        registry: Result<Registry, String>,
+        registry: Result<Option<Registry>, String>,
         destination: Destination,
         settings: Settings,
     ) -> Self {
@@ -64,7 +64,7 @@ impl Table {
         report.status.topic.clone_from(&settings.topic);
         report.status.mode = settings.mode.map(|mode| mode.to_string()).unwrap_or_default();
         report.status.location = destination.describe();
-        let resolver = registry.map(Resolver::new);
+        let resolver = registry.map(|registry| registry.map(Resolver::new));
         Self { client, resolver, destination, settings, report: Mutex::new(report) }
     }
 
@@ -198,6 +198,7 @@ impl Table {
         position.skip_to(&survey.starts);
         report.note_gaps(&position);
         let policy = Policy::of(&self.client, &self.settings.topic).await?;
+        policy.check(&self.settings.topic, head.mode)?;
         let mut reader = Reader::new(&self.client, &self.settings, policy);
         reader.rewind(&position, &survey.starts);
         let (mut ends, mut oldest_ms) = (survey.ends.clone(), survey.time_ms);

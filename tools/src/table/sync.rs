@@ -10,6 +10,7 @@ use jangbu_cli::table::{TableMode, TableSyncArgs};
 use jangbu_client::schema::Registry;
 use jangbu_connection::{connect, registry};
 use jangbu_diagnostics::table::{TableState, TableStatus};
+use jangbu_external::registry::NotServed;
 use jangbu_tables::{Destination, Error, Mode, Settings, Table, Until};
 use jangbu_terminal::explain::with_causes;
 use jangbu_terminal::output::{self, grouped, plural, visible};
@@ -29,10 +30,12 @@ pub(super) async fn run(args: &TableSyncArgs, json: bool) -> anyhow::Result<()> 
     // A mistake must fail now: the writer would wait for it to pass, as for an outage.
     client.topic(&args.topic).await?;
     let registry = find_registry(args).await?;
-    if let Destination::Directory(store) = &destination {
+    if !destination::exists(&destination).await?
+        && let Destination::Directory(store) = &destination
+    {
+        destination::refuse_nesting(&args.destination, store).await?;
         store.create_directory().await?;
     }
-    destination.load().await.map_err(explain)?;
     if !args.once && !json {
         let name = visible(&destination.describe());
         output::note(&format!("syncing {} to {name}; Ctrl-C commits and exits", args.topic));
@@ -80,11 +83,12 @@ fn settings(args: &TableSyncArgs) -> Settings {
     settings
 }
 
-/// The inner error says why there is none. It matters only once a record has a schema, unless `--registry` is given.
-async fn find_registry(args: &TableSyncArgs) -> anyhow::Result<Result<Registry, String>> {
+/// The inner error says why it cannot be used. It matters only once a record has a schema, unless `--registry` is given.
+async fn find_registry(args: &TableSyncArgs) -> anyhow::Result<Result<Option<Registry>, String>> {
     match registry::client(&args.registry, &args.brokers).await {
         Err(error) if args.registry.registry.is_some() => Err(error),
-        found => Ok(found.map_err(|error| with_causes(&error))),
+        Err(error) if error.is::<NotServed>() => Ok(Ok(None)),
+        found => Ok(found.map(Some).map_err(|error| with_causes(&error))),
     }
 }
 

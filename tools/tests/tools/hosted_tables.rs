@@ -121,12 +121,12 @@ fn a_table_follows_its_topic_and_is_served_as_a_catalog() {
 }
 
 #[test]
-fn the_deletion_of_a_key_names_the_table() {
+fn the_deletion_of_a_key_names_the_table_and_promises_no_time_for_it() {
     let lake = TempDir::new().unwrap();
     let node = serve(lake.path()).start();
-    for (mode, state) in [("append", "never"), ("latest", "by")] {
+    for (mode, policy, state) in [("append", "delete", "never"), ("latest", "compact", "unknown")] {
         node.ok(&words(&format!(
-            "topic create {mode} -c cleanup.policy=compact -c jangbu.table={mode}"
+            "topic create {mode} -c cleanup.policy={policy} -c jangbu.table={mode}"
         )));
         node.ok_with(&["produce", mode, "-K:"], "ada:v\n");
         let verdict: Value = node.ok(&["key", "delete", mode, "ada", "--json"]).parse().unwrap();
@@ -151,6 +151,12 @@ fn settings_that_cannot_work_are_refused() {
     assert_refused(&node, &format!("topic create __consumer_offsets {APPEND}"), "internal");
     node.ok(&words("topic create t -c jangbu.table=latest -c cleanup.policy=compact"));
     assert_refused(&node, "config set topic t cleanup.policy=delete --yes", "needs cleanup.policy");
+    let other_mode = "config set topic t jangbu.table=append cleanup.policy=delete --yes";
+    assert_refused(&node, other_mode, "cannot change its mode");
+    let compacted = format!("topic create u {APPEND} -c cleanup.policy=compact");
+    assert_refused(&node, &compacted, "would miss");
+    node.ok(&words(&format!("topic create u {APPEND}")));
+    assert_refused(&node, "config set topic u cleanup.policy=compact --yes", "would miss");
 
     for (flags, reason) in [
         ("--table-store file:///a/b/c --object-store file:///a/b/", "neither may contain"),

@@ -6,6 +6,7 @@ mod catalog;
 mod mock;
 
 use std::fs::File;
+use std::os::unix::fs::PermissionsExt;
 use std::process::{Child, Command, Output, Stdio};
 
 use parquet::file::reader::{FileReader, SerializedFileReader};
@@ -192,6 +193,32 @@ fn a_mistake_ends_a_following_sync_at_once_with_its_exit_code() {
     let mut command = harness::jangbu();
     command.args(["table", "sync", "t", "--to", "a", "-b", &dead]).current_dir(&lake.dir);
     ended(command.output().unwrap(), 3);
+}
+
+#[test]
+fn a_table_is_created_neither_inside_nor_around_another() {
+    let lake = Lake::new();
+    lake.ok("table sync t --to lake/t --once");
+    std::os::unix::fs::symlink("lake/t/metadata", lake.dir.path().join("link")).unwrap();
+    for to in ["lake/t/a", "lake/t/a/b", "link", "link/a", "lake"] {
+        let error = ended(lake.run(&format!("table sync t --to {to} --once")), 1);
+        assert!(error.contains("overlaps the table") && error.contains("lake/t;"), "{to}: {error}");
+    }
+    assert!(!lake.dir.path().join("lake/t/a").exists());
+    lake.ok("table sync t --to lake/t2 --once");
+}
+
+#[test]
+fn the_files_of_a_local_table_follow_the_umask() {
+    let lake = Lake::new();
+    lake.produce(1);
+    let line = r#"umask 027; "$0" table sync t --to lake/t --once -b "$1""#;
+    let mut shell = harness::program("sh");
+    shell.args(["-c", line, JANGBU, lake.node.kafka()]).current_dir(&lake.dir);
+    stdout(shell.output().unwrap());
+    let mode = |name| lake.dir.path().join(name).metadata().unwrap().permissions().mode() & 0o777;
+    let names = ["lake", "lake/t", "lake/t/data", "lake/t/metadata/v1.metadata.json"];
+    assert_eq!(names.map(mode), [0o750, 0o750, 0o750, 0o640]);
 }
 
 #[test]

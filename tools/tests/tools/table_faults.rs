@@ -57,7 +57,7 @@ impl Site {
 
     fn table(&self) -> Table {
         let destination = Destination::Directory(self.lake.store());
-        Table::new(self.client.clone(), Err("none".into()), destination, self.settings.clone())
+        Table::new(self.client.clone(), Ok(None), destination, self.settings.clone())
     }
 
     async fn send(&mut self, key: &str, value: Option<&str>, days_ago: i64) {
@@ -296,6 +296,85 @@ async fn a_gap_is_reported_until_it_is_accepted() {
     }
     assert!(site.table().resume().await.unwrap());
     site.sync("after the gap").await;
+}
+
+#[tokio::test]
+async fn an_append_table_commits_nothing_once_compaction_has_removed_unread_records() {
+    let mut site = Site::start(Mode::Append, "").await;
+    // Another key, since the loss of the last record read is noticed anyway.
+    site.send("b", Some("read"), 0).await;
+    site.sync("before compaction").await;
+    let expected = site.expected.clone();
+    for value in ["lost", "kept"] {
+        site.send("a", Some(value), 0).await;
+    }
+    // The writer has read the topic's configs when it first reads the table.
+    let loading = Arc::new(Notify::new());
+    let notify = Arc::clone(&loading);
+    site.lake.set_hook(move |_, _| {
+        notify.notify_one();
+        Fault::None
+    });
+    let mut syncing = std::pin::pin!(site.try_sync());
+    tokio::select! {
+        result = &mut syncing => panic!("{result:?}"),
+        () = loading.notified() => {}
+    }
+    site.node.ok(&["config", "set", "broker", "every", "log.cleaner.backoff.ms=10"]);
+    let compact = "config set topic t cleanup.policy=compact max.compaction.lag.ms=1 --yes";
+    site.node.ok(&Vec::from_iter(compact.split(' ')));
+    until_async(LIMIT, "compaction", async || {
+        !site.node.ok(&["consume", "t", "--from-beginning"]).contains("lost")
+    })
+    .await;
+    for result in [syncing.await, site.try_sync().await, site.table().inspect().await] {
+        let error = result.unwrap_err();
+        assert!(error.to_string().contains("is compacted"), "{error}");
+    }
+    assert_eq!(rows(&site.lake), expected);
+}
+
+#[tokio::test]
+async fn without_a_registry_a_value_that_looks_framed_is_a_row_with_an_error() {
+    let site = Site::start(Mode::Append, "").await;
+    let mut record = Record::tombstone("a");
+    record.value = Some(b"\0\0\0\0\x07binary".to_vec().into());
+    site.producer.send("t", record).await.unwrap().await.unwrap();
+    let status = site.try_sync().await.unwrap();
+    assert_eq!((status.state, status.rows, status.undecodable), (TableState::Current, 1, 1));
+}
+
+#[tokio::test]
+async fn the_first_record_after_an_idle_period_does_not_wait_for_the_interval() {
+    let mut site = Site::start(Mode::Append, "").await;
+    site.send("a", Some("1"), 0).await;
+    site.sync("before the idle period").await;
+    edit(&site.lake, |document| {
+        let stored = &mut document["properties"]["jangbu.position"];
+        let mut position: Value = stored.as_str().unwrap().parse().unwrap();
+        position["complete-ms"] = 0.into();
+        *stored = position.to_string().into();
+    });
+    site.settings.interval = Duration::from_hours(1);
+    // The sweep follows the first commit, which does not wait either.
+    let sweeping = Arc::new(Notify::new());
+    let notify = Arc::clone(&sweeping);
+    site.lake.set_hook(move |op, name| {
+        if op == Op::List && !name.contains("metadata") {
+            notify.notify_one();
+        }
+        Fault::None
+    });
+    let (table, stop) = (site.table(), CancellationToken::new());
+    let committed = async {
+        sweeping.notified().await;
+        site.send("a", Some("2"), 1).await;
+        until_async(LIMIT, "the commit", async || table.status().rows == 2).await;
+    };
+    tokio::select! {
+        result = table.sync(Until::Stopped, &stop) => panic!("{result:?}"),
+        () = committed => {}
+    }
 }
 
 #[tokio::test]

@@ -4,15 +4,8 @@
 //!
 //! Not here: which topics have a table (`config/kafka/iceberg.rs`).
 
-use std::fs::File;
-use std::path::Path;
-
-use jangbu_wire::text;
-
 use super::object_store::{STORE_FORMS, is_server, is_url, scheme, shown};
 use super::{Config, Error, check};
-
-const SECRET_BYTES_MAX: u64 = 64 << 10;
 
 impl Config {
     /// Whether this node has a place for tables.
@@ -97,14 +90,4 @@ impl Config {
 fn overlap(first: &str, second: &str) -> bool {
     let parts = |url| str::split(url, '/').filter(|part| !matches!(*part, "" | "."));
     parts(first).zip(parts(second)).all(|(first, second)| first == second)
-}
-
-/// The trimmed text of the file that `flag` names.
-pub fn read_secret(flag: &str, path: &Path) -> Result<String, Error> {
-    let read = File::open(path).and_then(|file| text::read(file, SECRET_BYTES_MAX));
-    match read.as_deref().map(str::trim) {
-        Ok("") => Err(Error::Syntax(format!("{flag} is empty"))),
-        Ok(secret) => Ok(secret.to_owned()),
-        Err(error) => Err(Error::Syntax(format!("{flag}: cannot read the file: {error}"))),
-    }
 }

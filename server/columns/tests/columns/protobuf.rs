@@ -99,6 +99,26 @@ fn fields_may_come_in_any_order_and_more_than_once() {
 }
 
 #[test]
+fn the_parts_of_a_split_message_are_merged() {
+    let schema = proto(
+        "import 'google/protobuf/timestamp.proto';
+         message M { google.protobuf.Timestamp at = 1; P p = 2; map<int32, P> m = 3; }
+         message P { int32 x = 1; int32 y = 2; P next = 3; }",
+    );
+    let parts: [&[u8]; 6] = [
+        &[0],
+        &[0x0a, 2, 8, 1],
+        &[0x12, 4, 0x1a, 2, 8, 5],
+        &[0x0a, 3, 0x10, 0xe8, 7],
+        &[0x12, 4, 0x1a, 2, 0x10, 6],
+        &[0x1a, 10, 8, 1, 0x12, 2, 8, 7, 0x12, 2, 0x10, 8],
+    ];
+    let expected = json!({"at": 1_000_001, "p": {"x": 0, "y": 0, "next": r#"{"x":5,"y":6}"#},
+        "m": [[1, {"x": 7, "y": 8}]]});
+    assert_eq!(Table::of(&[&schema]).read(&schema, &parts.concat()), Ok(expected));
+}
+
+#[test]
 fn unknown_fields_are_additional() {
     let schema = proto("message M { repeated P p = 1; } message P { int32 x = 1; }");
     let row = Table::of(&[&schema]).read(&schema, &[0, 0x0a, 2, 0x10, 1, 0x18, 2]).unwrap();

@@ -339,7 +339,7 @@ impl Store {
     ) -> Work<T> {
         match &self.client.backend {
             Backend::Directory(_) => {
-                directory::guard(Arc::clone(&self.prefix), op, path, work).boxed()
+                directory::guard(Arc::clone(&self.prefix), self.is_private, op, path, work).boxed()
             }
             Backend::Server(_) => work,
             Backend::Memory(memory) => memory.clone().inject(op, path, work).boxed(),

@@ -55,12 +55,13 @@ impl Store {
         Ok(listing.await?.into_iter().map(|found| format!("{dir}/{found}")).collect())
     }
 
-    /// Creates the directory of this prefix, with access only for its owner. Other stores need none.
+    /// Creates the directory of this prefix. Other stores need none.
     #[boxed]
     pub async fn create_directory(&self) -> Result<()> {
-        self.change_directory(|dir| {
+        let is_private = self.is_private;
+        self.change_directory(move |dir| {
             let missing: Vec<_> = dir.ancestors().take_while(|dir| !dir.exists()).collect();
-            missing.into_iter().rev().try_for_each(create_private)
+            missing.into_iter().rev().try_for_each(|dir| create(dir, is_private))
         })
         .await
     }
@@ -76,7 +77,10 @@ impl Store {
         .await
     }
 
-    async fn change_directory(&self, change: fn(&Path) -> io::Result<()>) -> Result<()> {
+    async fn change_directory(
+        &self,
+        change: impl FnOnce(&Path) -> io::Result<()> + Send + 'static,
+    ) -> Result<()> {
         if !self.is_directory() {
             return Ok(());
         }
@@ -88,16 +92,18 @@ impl Store {
 /// Runs a request for `key` if the directory of `prefix` is there both before and after it.
 pub(super) async fn guard<T>(
     prefix: Arc<Key>,
+    is_private: bool,
     op: Op,
     key: Key,
     work: Work<T>,
 ) -> object_store::Result<T> {
     blocking(local(&prefix), require).await?;
     if op == Op::Put && local(&key).parent() != Some(local(&prefix).as_path()) {
-        blocking(local(&key), |file| file.parent().map_or(Ok(()), create_private)).await?;
+        let make = move |file: &Path| file.parent().map_or(Ok(()), |dir| create(dir, is_private));
+        blocking(local(&key), make).await?;
     }
     let result = work.await;
-    if op == Op::Put && result.is_ok() {
+    if op == Op::Put && is_private && result.is_ok() {
         // The directory protects the file too, and some mounts have no modes.
         let restrict = |file: &Path| fs::set_permissions(file, Permissions::from_mode(0o600));
         let _ = blocking(local(&key), restrict).await;
@@ -112,7 +118,10 @@ fn local(key: &Key) -> PathBuf {
     format!("/{key}").into()
 }
 
-async fn blocking(path: PathBuf, work: fn(&Path) -> io::Result<()>) -> object_store::Result<()> {
+async fn blocking(
+    path: PathBuf,
+    work: impl FnOnce(&Path) -> io::Result<()> + Send + 'static,
+) -> object_store::Result<()> {
     spawn_blocking(move || work(&path)).await?.map_err(failure)
 }
 
@@ -140,8 +149,8 @@ fn require(dir: &Path) -> io::Result<()> {
     Err(io::Error::other(format!("{} {problem}", dir.display())))
 }
 
-fn create_private(dir: &Path) -> io::Result<()> {
-    match DirBuilder::new().mode(0o700).create(dir) {
+fn create(dir: &Path, is_private: bool) -> io::Result<()> {
+    match DirBuilder::new().mode(if is_private { 0o700 } else { 0o777 }).create(dir) {
         Ok(()) => File::open(dir.parent().unwrap_or(dir))?.sync_all(),
         Err(error) if error.kind() == ErrorKind::AlreadyExists => Ok(()),
         Err(error) => Err(io::Error::other(format!("cannot create {}: {error}", dir.display()))),

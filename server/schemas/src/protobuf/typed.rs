@@ -3,6 +3,7 @@
 //! A body is validated first. Fields without presence get their defaults, and other absent fields are
 //! null. The fields of a `oneof` are ordinary members, of which the last one on the wire is set.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use base64::Engine;
@@ -247,6 +248,27 @@ impl<'a> Raw<'a> {
     }
 }
 
+/// A message may come in several parts, whose concatenation is their merge.
+fn merge<'a>(body: &mut Option<Cow<'a, [u8]>>, part: &'a [u8]) {
+    match body {
+        Some(body) => body.to_mut().extend_from_slice(part),
+        None => *body = Some(Cow::Borrowed(part)),
+    }
+}
+
+/// The message that is the value of a map's entry.
+fn entry_message(mut entry: &[u8]) -> Result<Cow<'_, [u8]>, wire::Malformed> {
+    let mut body = None;
+    while !entry.is_empty() {
+        let key = wire::key(&mut entry)?;
+        let raw = Raw::read(&mut entry, key)?;
+        if key.0 == 2 {
+            merge(&mut body, raw.bytes);
+        }
+    }
+    Ok(body.unwrap_or_default())
+}
+
 struct Reader<'a, 'b, V> {
     table: &'a Table,
     additional: &'a mut Additional,
@@ -258,17 +280,12 @@ impl<V: Visitor> Reader<'_, '_, V> {
     fn message(&mut self, node: &Node, row: usize, body: &[u8]) -> Read {
         let table = self.table;
         let message = &table.messages[node.origin];
-        let is_first = !self.visitor.is_set(node.slot, row);
         match (&node.shape, &*message.fields) {
             (Shape::Record(members), _) => {
                 self.visitor.open(node.slot, row);
                 self.fields(message, members, row, body)?;
-                if is_first { self.defaults(message, members, row) } else { Ok(()) }
+                self.defaults(message, members, row)
             }
-            _ if !is_first => Err(Box::new(violation(format!(
-                "a {} is split into several parts, which cannot be merged",
-                message.name
-            )))),
             (Shape::Scalar(Scalar::TimestampTz), _) => self.timestamp(node, row, body),
             // A wrapper, such as `Int32Value`.
             (Shape::Scalar(kind), [inner])
@@ -289,6 +306,8 @@ impl<V: Visitor> Reader<'_, '_, V> {
 
     fn fields(&mut self, message: &Message, members: &[Member], row: usize, body: &[u8]) -> Read {
         let (mut rest, mut unknown) = (body, Vec::new());
+        // By position, the messages in singular fields. They are read last, once all their parts are known.
+        let mut bodies = Vec::new();
         while !rest.is_empty() {
             let start = rest;
             let key = wire::key(&mut rest)?;
@@ -299,14 +318,26 @@ impl<V: Visitor> Reader<'_, '_, V> {
             };
             let (field, member) = (&message.fields[position], &members[position]);
             if field.oneof.is_some() {
-                for (other, member) in message.fields.iter().zip(members) {
+                for (at, (other, member)) in message.fields.iter().zip(members).enumerate() {
                     if other.number != field.number && other.oneof == field.oneof {
                         self.visitor.clear(member.node.slot, row)?;
+                        bodies.get_mut(at).and_then(Option::take);
                     }
                 }
             }
+            if field.label != Label::Repeated && matches!(field.kind, Type::Message | Type::Group) {
+                bodies.resize(members.len(), None);
+                merge(&mut bodies[position], raw.bytes);
+                continue;
+            }
             let count = self.additional.count();
             self.field(field, &member.node, row, key.1, raw)?;
+            self.additional.within(count, || member.name.as_str())?;
+        }
+        for (member, body) in members.iter().zip(bodies) {
+            let Some(body) = body else { continue };
+            let count = self.additional.count();
+            self.message(&member.node, row, &body)?;
             self.additional.within(count, || member.name.as_str())?;
         }
         if !unknown.is_empty() {
@@ -357,7 +388,11 @@ impl<V: Visitor> Reader<'_, '_, V> {
                 self.visitor.open(node.slot, row);
                 let (item, count) = (self.visitor.item(node.slot)?, self.additional.count());
                 self.value(key_kind, keys, item.row, key)?;
-                self.value(value_kind, values, item.row, value)?;
+                if value_kind == Type::Message {
+                    self.message(values, item.row, &entry_message(raw.bytes)?)?;
+                } else {
+                    self.value(value_kind, values, item.row, value)?;
+                }
                 Ok(self.additional.within(count, || key.key_text(key_kind))?)
             }
             _ => self.value(field.kind, node, row, raw),

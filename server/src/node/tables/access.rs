@@ -38,12 +38,12 @@ impl Access {
         self.local.status.backups()
     }
 
-    pub(super) fn clients(&self) -> (Client, Result<Registry, String>) {
+    pub(super) fn clients(&self) -> (Client, Result<Option<Registry>, String>) {
         let security = in_process::security(Arc::new(self.clone()));
         let registry =
             Registry::with_security(RegistryConfig::for_urls(REGISTRY), security.clone());
         let config = Config::for_brokers(BOOTSTRAP).with_client_id("jangbu-table");
-        (Client::lazy(config, security), registry.map_err(|error| error.to_string()))
+        (Client::lazy(config, security), registry.map(Some).map_err(|error| error.to_string()))
     }
 }
 

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use jangbu_base::config::{Config, read_secret};
+use jangbu_base::config::Config;
 use jangbu_broker::tables::Loaded;
 use jangbu_remote::Store;
-use jangbu_tables::{Destination, OpenStore, Rest, RestAuth, RestSettings};
+use jangbu_tables::{Destination, OpenStore, Rest, RestAuth, RestSettings, Secret};
 
 use crate::node::Error;
 
@@ -30,7 +30,7 @@ impl Destinations {
             url,
             warehouse: config.table_catalog_warehouse.clone(),
             namespace: config.table_catalog_namespace.as_deref().unwrap_or(NAMESPACE).to_owned(),
-            auth: credentials(config)?,
+            auth: credentials(config),
         };
         let rest = Rest::new(settings).map_err(|error| Error::Start(error.to_string()))?;
         let config = config.clone();
@@ -79,24 +79,24 @@ impl Destinations {
 fn open_store(config: &Config, url: &str) -> jangbu_remote::Result<Store> {
     let config = config.for_tables_at(url);
     let config = config.map_err(|error| jangbu_remote::Error::Config(error.to_string()))?;
-    Ok(Store::open(&config)?.expect("the settings name a store"))
+    Ok(Store::open(&config)?.expect("the settings name a store").with_umask())
 }
 
-fn credentials(config: &Config) -> Result<RestAuth, Error> {
+fn credentials(config: &Config) -> RestAuth {
     if let Some(file) = &config.table_catalog_token_file {
-        return Ok(RestAuth::Token(read_secret("--table-catalog-token-file", file)?));
+        return RestAuth::Token(Secret::File(file.clone()));
     }
     if let Some(service) = config.table_catalog_sigv4.clone() {
         let region = config.object_store_region.as_deref().unwrap_or("us-east-1").to_owned();
-        return Ok(RestAuth::SigV4 { region, service });
+        return RestAuth::SigV4 { region, service };
     }
     match (&config.table_catalog_client_id, &config.table_catalog_client_secret_file) {
-        (Some(id), Some(file)) => Ok(RestAuth::OAuth2 {
+        (Some(id), Some(file)) => RestAuth::OAuth2 {
             client_id: id.clone(),
-            client_secret: read_secret("--table-catalog-client-secret-file", file)?,
+            client_secret: Secret::File(file.clone()),
             token_url: config.table_catalog_token_url.clone(),
             scope: config.table_catalog_scope.clone(),
-        }),
-        _ => Ok(RestAuth::None),
+        },
+        _ => RestAuth::None,
     }
 }

@@ -21,7 +21,7 @@ use tokio::sync::OnceCell;
 use url::Url;
 
 use self::auth::Credentials;
-pub use self::auth::RestAuth;
+pub use self::auth::{RestAuth, Secret};
 use self::response::Response;
 use self::routes::Routes;
 use crate::{Error, Result};

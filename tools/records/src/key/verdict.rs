@@ -391,9 +391,12 @@ fn in_table(facts: &Facts) -> Option<Copy> {
     let mode = log.table.as_ref()?;
     let (disks, remedy) = match log.compaction.filter(|_| mode == "latest") {
         Some(compaction) => (
-            Deadline::by(
-                facts.now_ms + compaction.max_lag_ms.min(DAY_MS),
-                "unless it is stopped or failing, the table erases deleted rows within max.compaction.lag.ms, at most a day".into(),
+            Deadline::without(
+                State::Unknown,
+                format!(
+                    "a current table erases the row within {}, but one that is stopped, failing or behind keeps it",
+                    duration(compaction.max_lag_ms.min(DAY_MS))
+                ),
             ),
             format!("check that `jangbu table status {topic}` stays current"),
         ),

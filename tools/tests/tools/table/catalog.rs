@@ -5,8 +5,8 @@ use std::process::Command;
 use serde_json::json;
 
 use super::mock::{Catalog, Fault, SECRET};
-use super::{Lake, ended, offsets};
-use crate::harness::{Cli, Serve, stdout};
+use super::{Following, Lake, ended, offsets};
+use crate::harness::{Cli, Serve, stdout, until};
 
 fn start() -> (Lake, Catalog) {
     let lake = Lake::new();
@@ -83,6 +83,28 @@ fn a_token_is_reused_and_renewed_when_it_expires_or_is_refused() {
     let (tokens, refusals) = sync(3600, 1);
     assert!(tokens > 2 && refusals == tokens - 1, "{tokens} tokens, {refusals} refusals");
     assert_eq!(offsets(&catalog.state().metadata), [0, 1, 2, 3]);
+}
+
+#[test]
+fn a_following_sync_uses_the_token_that_its_file_has_now() {
+    let (lake, catalog) = start();
+    let rotate = |token: &str| {
+        std::fs::write(lake.dir.path().join("new"), token).unwrap();
+        std::fs::rename(lake.dir.path().join("new"), lake.dir.path().join("token")).unwrap();
+    };
+    let await_token = |token: &str| {
+        let login = format!("Bearer {token}");
+        until(token, || {
+            lake.produce(1);
+            catalog.state().requests.iter().any(|it| it.1 == login).then_some(())
+        });
+    };
+    rotate("first");
+    let mut sync = table(&lake, &catalog, "sync t --interval 100ms --catalog-token-file token");
+    let _sync = Following(sync.spawn().unwrap());
+    await_token("first");
+    rotate("second");
+    await_token("second");
 }
 
 #[test]

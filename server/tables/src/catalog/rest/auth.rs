@@ -5,11 +5,13 @@
 //! - No error or `Debug` output shows a secret.
 
 use std::fmt;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use hyper::Request;
 use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HeaderValue};
 use jangbu_base::security::http::{Http, is_loopback};
+use jangbu_external::secret;
 use jangbu_remote::sigv4::Signer;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
@@ -24,19 +26,44 @@ const SCOPE: &str = "catalog";
 /// Assumed for a token without `expires_in`, and the longest that one is reused.
 const LIFETIME_SECONDS_MAX: u64 = 3600;
 
+/// A token or a client's secret.
+#[derive(Clone)]
+pub enum Secret {
+    /// Its value.
+    Text(String),
+    /// A file that is read at each use, so that it can be rotated.
+    File(PathBuf),
+}
+
+impl fmt::Debug for Secret {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Secret")
+    }
+}
+
+impl Secret {
+    fn read(&self) -> Result<String, String> {
+        let text = match self {
+            Self::Text(text) => text.clone(),
+            Self::File(path) => secret::read(path).map_err(|error| format!("{error:#}"))?,
+        };
+        Ok(text.trim().to_owned())
+    }
+}
+
 /// How to log in to a catalog.
 #[derive(Clone)]
 pub enum RestAuth {
     /// Anonymously.
     None,
-    /// With a fixed bearer token.
-    Token(String),
+    /// With a bearer token.
+    Token(Secret),
     /// With tokens from the client credentials grant (RFC 6749, section 4.4).
     OAuth2 {
         /// The client's id.
         client_id: String,
         /// The client's secret.
-        client_secret: String,
+        client_secret: Secret,
         /// By default `/v1/oauth/tokens` of the catalog.
         token_url: Option<String>,
         /// By default `catalog`.
@@ -64,15 +91,16 @@ impl fmt::Debug for RestAuth {
 
 pub(super) enum Credentials {
     None,
-    Token(String),
+    Token(Secret),
     OAuth2(Box<Grant>),
     SigV4(Signer),
 }
 
 pub(super) struct Grant {
     url: Url,
+    /// Without the secret.
     form: String,
-    client_secret: String,
+    client_secret: Secret,
     /// The token, and when to replace it. Locked during a renewal, so that concurrent requests share one.
     token: Mutex<Option<(String, Instant)>>,
 }
@@ -85,18 +113,17 @@ impl Credentials {
         Ok(match auth {
             RestAuth::None => Self::None,
             RestAuth::Token(token) => {
-                let token = token.trim().to_owned();
-                bearer(&token)?;
+                bearer(&token.read().map_err(Error::Invalid)?)?;
                 Self::Token(token)
             }
             RestAuth::OAuth2 { client_id, client_secret, token_url, scope } => {
                 let own = || format!("{}/v1/oauth/tokens", routes::base(catalog));
                 let url = routes::parse("token URL", &token_url.unwrap_or_else(own))?;
                 require_private("token URL", &url)?;
+                client_secret.read().map_err(Error::Invalid)?;
                 let form = form_urlencoded::Serializer::new(String::new())
                     .append_pair("grant_type", "client_credentials")
                     .append_pair("client_id", &client_id)
-                    .append_pair("client_secret", &client_secret)
                     .append_pair("scope", scope.as_deref().unwrap_or(SCOPE))
                     .finish();
                 Self::OAuth2(Box::new(Grant { url, form, client_secret, token: Mutex::default() }))
@@ -120,16 +147,17 @@ impl Credentials {
                 let signed = signer.sign(request).map_err(|it| Error::Invalid(it.to_string()))?;
                 return Ok((signed, signer.session_token().map(str::to_owned)));
             }
-            Self::Token(token) => token.clone(),
+            // A file can be empty or absent while it is replaced.
+            Self::Token(token) => token.read().map_err(Error::Unavailable)?,
             Self::OAuth2(grant) => grant.token(http).await?,
         };
         request.headers_mut().insert(AUTHORIZATION, bearer(&token)?);
         Ok((request, Some(token)))
     }
 
-    /// Drops a token that was refused. Returns whether the next request gets a new one.
+    /// Drops a token that was refused. Returns whether the next request may get a new one.
     pub(super) async fn forget_token(&self) -> bool {
-        let Self::OAuth2(grant) = self else { return false };
+        let Self::OAuth2(grant) = self else { return matches!(self, Self::Token(Secret::File(_))) };
         *grant.token.lock().await = None;
         true
     }
@@ -147,13 +175,17 @@ impl Grant {
     async fn fetch(&self, http: &Http) -> Result<(String, Instant)> {
         // Without the query, which may be a secret.
         let server = &self.url[..url::Position::AfterPath];
+        let secret = self.client_secret.read().map_err(Error::Unavailable)?;
+        let form = form_urlencoded::Serializer::new(self.form.clone())
+            .append_pair("client_secret", &secret)
+            .finish();
         let request = Request::post(self.url.as_str())
             .header(ACCEPT, "application/json")
             .header(CONTENT_TYPE, "application/x-www-form-urlencoded")
-            .body(self.form.clone().into_bytes())
+            .body(form.into_bytes())
             .map_err(|error| Error::Invalid(format!("cannot use the token URL: {error}")))?;
         let (asked, action) = (Instant::now(), format!("get a token from {server}"));
-        let secret = Some(self.client_secret.clone()).filter(|secret| !secret.is_empty());
+        let secret = Some(secret).filter(|secret| !secret.is_empty());
         let body = exchange(http, server, request, secret).await?.json(&action)?;
         let token = body["access_token"].as_str().filter(|token| bearer(token).is_ok());
         let token = token.ok_or_else(|| malformed(&action, "has no usable access token"))?;
