@@ -106,7 +106,7 @@ fn a_mark_or_the_flag_selects_the_encoding() {
 
 #[test]
 fn what_is_not_text_is_refused_with_its_line() {
-    for (name, line) in [("a.txt", "ë"), ("a.csv", "ë"), ("a.json", r#"{"ë":1}"#)] {
+    for (name, line) in [("a.txt", "ë"), ("a.csv", "prénom"), ("a.json", r#"{"ë":1}"#)] {
         for end in ["\n", "\r\n", "\r"] {
             let line = format!("{line}{end}");
             let latin1 = line.chars().map(|letter| u8::try_from(letter).unwrap()).collect();
