@@ -1,11 +1,20 @@
 //! What a CSV cell means in every schema language, and the numbers that probably do not mean what they say.
 
 use chrono::NaiveDateTime;
+use serde_json::Value;
 
 /// Any time before the year 2286 falls this close to 1970 if it is read in a unit that is 1,000 times too small.
 const NEAR_EPOCH_SECONDS: i64 = 10_000_000;
 /// The years 0 to 9999.
 const SECONDS: std::ops::Range<i64> = -62_167_219_200..253_402_300_800;
+
+/// The JSON value of a member that is not text: the item of `[value]`, or else the member itself.
+pub(crate) fn unconverted(member: &Value) -> &Value {
+    match member.as_array().map(Vec::as_slice) {
+        Some([value]) => value,
+        _ => member,
+    }
+}
 
 /// Also reads PostgreSQL's `t` and `f`.
 pub(crate) fn boolean(cell: &str) -> Option<bool> {

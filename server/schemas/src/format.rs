@@ -70,7 +70,8 @@ pub struct EncodeOptions<'a> {
     /// The Protobuf message, by full or simple name. The default is the first in the file.
     pub message: Option<&'a str>,
     /// The value is a CSV row of strings. Each is converted to its field's type; an empty one is null where that is
-    /// allowed, and one for a nested type is parsed as JSON.
+    /// allowed, and one for a nested type is parsed as JSON. A member `[value]` is that JSON value, unconverted.
+    /// XML ignores this option.
     pub is_text: bool,
 }
 

@@ -3,6 +3,7 @@
 //! Other brokers have no registry, so these tests start a node even if `BOOTSTRAP` names one of them.
 
 mod exports;
+mod reloads;
 
 use std::process::Output;
 

@@ -109,6 +109,9 @@ impl<'a> Encoder<'a> {
         let graph = self.graph;
         match (&graph[id].kind, value) {
             (_, Value::String(cell)) if how == Notation::Text => self.cell(id, cell, depth),
+            (_, Value::Array(items)) if how == Notation::Text && items.len() == 1 => {
+                self.value(id, &items[0], Notation::Plain, depth)
+            }
             (Kind::Union(union), _) => self.union(id, union, value, how, depth),
             (Kind::Record(record), Value::Object(object)) => {
                 self.record(record, object, how, depth + 1)

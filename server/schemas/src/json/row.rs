@@ -80,8 +80,8 @@ pub(super) fn convert(schema: &Json, row: &Value) -> Result<Value, Violation> {
     let possible = declaring_nodes(graph, &[graph.root]);
     let mut record = Map::with_capacity(cells.len());
     for (name, cell) in cells {
-        let Some(text) = cell.as_str() else {
-            record.insert(name.clone(), cell.clone());
+        let Some(text) = cell.as_str().or(cell.is_null().then_some("")) else {
+            record.insert(name.clone(), cell::unconverted(cell).clone());
             continue;
         };
         let applied = |id: &Id| schema.member_schemas(&graph[*id], name);
@@ -97,7 +97,7 @@ pub(super) fn convert(schema: &Json, row: &Value) -> Result<Value, Violation> {
         let is_required = || certain.iter().any(|id| graph[*id].requires(name));
         let value = match text {
             "" if types.overlaps(Types::NULL) => Value::Null,
-            "" if !is_required() => continue,
+            "" if cell.is_null() || !is_required() => continue,
             _ if (types - Types::NULL - Types::STRING).is_empty() => cell.clone(),
             _ if types.overlaps(Types::STRING) && is_valid_text() => cell.clone(),
             _ => parse_cell(text.trim(), types)

@@ -106,7 +106,9 @@ impl Slot {
 
     /// The value of a CSV cell that is not empty.
     fn cell<'a>(&self, cell: &'a Value) -> Result<Cow<'a, Value>, Violation> {
-        let Some(text) = cell.as_str() else { return Ok(Cow::Borrowed(cell)) };
+        let Some(text) = cell.as_str() else {
+            return Ok(Cow::Borrowed(crate::cell::unconverted(cell)));
+        };
         let is_json = !self.is_single()
             || self.kind.as_message().is_some_and(|message| match WellKnown::of(message) {
                 Some(WellKnown::Wrapper(inner)) => inner.is_list() || inner.is_map(),

@@ -11,7 +11,7 @@ mod times;
 use anyhow::bail;
 use bytes::Bytes;
 use jangbu_schemas::SchemaType;
-use jangbu_schemas::frame::{KEY_HEADER, VALUE_HEADER};
+use jangbu_schemas::frame::{KEY_HEADER, VALUE_HEADER, split_prefix};
 use jangbu_terminal::explain::BadUsage;
 use serde_json::{Map, Value};
 
@@ -103,7 +103,7 @@ impl Encoder {
         self.key.iter().chain(&self.value).any(|it| it.has_column(name))
     }
 
-    /// The columns of `row` that give a number to a time or timestamp, which would take it in its own unit.
+    /// The columns of `row` that give a number to a time of day, which would take it in its own unit.
     pub(super) fn numeric_times<'a>(
         &'a self,
         row: &'a Map<String, Value>,
@@ -178,12 +178,31 @@ impl Encoder {
 
     /// Encodes a record that `jangbu consume` has exported. Null keys and values stay null.
     pub(super) fn exported(&self, mut row: Row) -> Result<Row, String> {
+        self.refuse_encoded(&row)?;
         self.key_from_text(&mut row)?;
         self.drop_old_tags(&mut row);
         if let (Some(target), Some(text)) = (&self.value, &row.record.value) {
             row.record.value = Some(target.text(text)?);
         }
         Ok(row)
+    }
+
+    /// Refuses an exported key or value that still has its schema id, which a string schema would encode twice.
+    fn refuse_encoded(&self, row: &Row) -> Result<(), String> {
+        for (target, bytes, part, flag) in [
+            (&self.value, &row.record.value, "value", "--schema"),
+            (&self.key, &row.record.key, "key", "--key-schema"),
+        ] {
+            if target.is_some()
+                && let Some((id, _)) = bytes.as_deref().and_then(split_prefix)
+            {
+                return Err(format!(
+                    "the {part} is already encoded, with schema id {id}; export it with --decode, or omit {flag} \
+                     to load it unchanged"
+                ));
+            }
+        }
+        Ok(())
     }
 
     /// Encodes a CSV row, whose value is a JSON object of its cells.
@@ -205,7 +224,7 @@ impl Encoder {
     pub(super) fn table(&self, mut row: Row, mut fields: Fields) -> Result<Row, String> {
         let is_export = self.key_column.is_none() && exported::is_table_row(&fields.value);
         let in_key = if is_export {
-            if !exported::restore(&mut row, &mut fields)? {
+            if !exported::restore(&mut row, &mut fields, self.value.as_ref())? {
                 return self.exported(row);
             }
             self.key_from_text(&mut row)?;
@@ -220,6 +239,7 @@ impl Encoder {
                 let drops_nulls = is_export || target.kind() == SchemaType::Json;
                 Adapter { in_key, drops_nulls }.encode(target, fields)?
             }
+            None if is_export => return Err("the value was decoded; add --schema".to_owned()),
             None => fields.value.to_string().into(),
         });
         Ok(row)

@@ -1,8 +1,9 @@
 //! Rows of the CSV and Parquet files that `jangbu consume --decode` writes (`write/table.rs`).
 
+use jangbu_schemas::SchemaType;
 use serde_json::{Map, Value};
 
-use super::Fields;
+use super::{Fields, Target};
 use crate::read::input::Row;
 use crate::read::{csv_rows, records};
 use crate::write::TABLE_COLUMNS;
@@ -18,7 +19,11 @@ fn position(name: &str) -> Option<usize> {
 }
 
 /// Moves the record's own columns from `fields` to `row`. Returns whether the remaining fields are its value.
-pub(super) fn restore(row: &mut Row, fields: &mut Fields) -> Result<bool, String> {
+pub(super) fn restore(
+    row: &mut Row,
+    fields: &mut Fields,
+    target: Option<&Target>,
+) -> Result<bool, String> {
     let Value::Object(object) = &mut fields.value else { return Ok(false) };
     let mut cells: [Option<Value>; TABLE_COLUMNS.len()] = Default::default();
     object.retain(|name, cell| {
@@ -26,6 +31,10 @@ pub(super) fn restore(row: &mut Row, fields: &mut Fields) -> Result<bool, String
         cells[index] = Some(cell.take()).filter(|cell| !cell.is_null() && cell != "");
         false
     });
+    let csv_target = target.filter(|_| fields.is_text);
+    if let Some(target) = csv_target {
+        mark_cells(object, target);
+    }
     let own = |name: &str| position(name).and_then(|index| cells[index].as_ref());
     *row = records::row(row.line, |name| match own(name) {
         None => Ok(None),
@@ -39,6 +48,10 @@ pub(super) fn restore(row: &mut Row, fields: &mut Fields) -> Result<bool, String
         _ => Map::new(),
     };
     for (key, value) in extra {
+        let value = match csv_target {
+            Some(target) => exact(&key, value, target),
+            None => value,
+        };
         // CSV names top-level fields. Parquet has JSON Pointers, and had names in release 0.5.0.
         let is_pointer = !fields.is_text && (key.is_empty() || key.starts_with('/'));
         let place = if is_pointer {
@@ -51,6 +64,30 @@ pub(super) fn restore(row: &mut Row, fields: &mut Fields) -> Result<bool, String
         *place.ok_or_else(|| format!("the row has no place for {key:?} of _extra"))? = value;
     }
     Ok(own("schema_id").is_some() && row.record.value.is_none())
+}
+
+/// Marks the CSV cells that a schema would read differently in a file from elsewhere.
+fn mark_cells(cells: &mut Map<String, Value>, target: &Target) {
+    if target.kind() == SchemaType::Protobuf {
+        // Null would set a `google.protobuf.Value`.
+        cells.retain(|_, cell| !cell.is_null());
+    }
+    for (name, cell) in cells {
+        let value = match cell.as_str() {
+            Some("") => Some(cell.clone()),
+            text => text.and_then(|text| target.literal(name, text)),
+        };
+        if let Some(value) = value {
+            *cell = exact(name, value, target);
+        }
+    }
+}
+
+/// A member of a CSV row that the schema takes as JSON, without converting it.
+fn exact(name: &str, value: Value, target: &Target) -> Value {
+    // Protobuf's unknown fields are not converted anyway.
+    let is_field = target.kind() != SchemaType::Protobuf || target.has_column(name);
+    if is_field && !value.is_null() { Value::Array(vec![value]) } else { value }
 }
 
 /// An item of an array, or a member of an object, which is added if it is missing.

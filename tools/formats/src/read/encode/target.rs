@@ -75,6 +75,14 @@ impl Target {
         self.typed_columns().any(|column| column == (name, ColumnType::String))
     }
 
+    /// What a cell reads as, other than a string, if JSON Schema gives its property no single scalar type.
+    pub(super) fn literal(&self, name: &str, cell: &str) -> Option<Value> {
+        let is_mixed = self.kind() == SchemaType::Json
+            && self.typed_columns().any(|column| column == (name, ColumnType::Json));
+        let value = is_mixed.then(|| self.resolved.schema.decode(cell.as_bytes()).ok())?;
+        value.filter(|value| !value.is_string())
+    }
+
     fn typed_columns(&self) -> impl Iterator<Item = (&str, ColumnType)> {
         self.columns.iter().map(String::as_str).zip(self.kinds.iter().copied())
     }
