@@ -64,8 +64,8 @@ impl From<String> for Fault {
 /// The space for the JSON text of a row, before it grows.
 const TEXT_BYTES: usize = 1024;
 
-const NO_UNIT: &str = "a number has no unit, but its field is a time or timestamp; give the column the Parquet type \
-    TIME or TIMESTAMP (in an export of jangbu, a time is microseconds since midnight)";
+const NO_UNIT: &str = "a number has no unit, but its field is a time of day; give the column the Parquet type \
+    TIME (in an export of jangbu, a time is microseconds since midnight)";
 
 struct ParquetRows {
     batches: Batches,

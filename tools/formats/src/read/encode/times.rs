@@ -1,10 +1,12 @@
-//! Finds the numbers that an Avro schema would take as times or timestamps, in the unit of their field.
+//! Finds the numbers that an Avro schema would take as times of day, in the unit of their field.
+//!
+//! An export writes those as plain microseconds. It gives timestamps their Parquet type, so a number for one is the user's own.
 
 use jangbu_schemas::typed::{Member, Node, Scalar, Shape};
 use jangbu_schemas::{Schema, SchemaType};
 use serde_json::{Map, Value};
 
-/// The top-level fields of a schema that have a time or timestamp at any level.
+/// The top-level fields of a schema that have a time of day at any level.
 #[derive(Debug)]
 pub(super) struct Times(Vec<Member>);
 
@@ -18,7 +20,7 @@ impl Times {
         Self(fields)
     }
 
-    /// The fields to whose time or timestamp `row` gives a number.
+    /// The fields to whose time of day `row` gives a number.
     pub(super) fn numeric<'a>(
         &'a self,
         row: &'a Map<String, Value>,
@@ -29,7 +31,7 @@ impl Times {
 
 fn has_time(node: &Node) -> bool {
     match &node.shape {
-        Shape::Scalar(it) => matches!(it, Scalar::Time | Scalar::Timestamp | Scalar::TimestampTz),
+        Shape::Scalar(it) => matches!(it, Scalar::Time),
         Shape::Record(members) | Shape::Union(members) => {
             members.iter().any(|member| has_time(&member.node))
         }
