@@ -278,6 +278,12 @@ fn hint(error: &anyhow::Error) -> Option<&'static str> {
             Some("only jangbu brokers have a draining state, so there is nothing to cancel")
         }
         Error::RecordTooLarge { .. } => Some("split the record, or store large values elsewhere"),
+        _ => refusal_hint(error),
+    }
+}
+
+fn refusal_hint(error: &Error) -> Option<&'static str> {
+    match error {
         Error::Broker { code: ErrorCode::MessageTooLarge, message: Some(message), .. }
             if message.contains("request_bytes_max") =>
         {
