@@ -39,7 +39,7 @@ REMOVED = {
     "ListOffsetsPartition": (3, "MaxNumOffsets", "int32", "0"),
     "OffsetCommitRequestPartition": (2, "CommitTimestamp", "int64", "1"),
 }
-# Versions that the client asks for beyond those in its table: consumers and links fetch, and consumers and transactions commit, by topic id.
+# Versions that the client asks for beyond those in its table, to fetch and commit by topic id.
 NEWEST = {"Fetch": 16, "OffsetCommit": 10, "TxnOffsetCommit": 6}
 # The layout and the Rust type of each primitive.
 PRIMITIVES = {
