@@ -51,7 +51,9 @@ pub const FOLLOWED: [&str; 26] = [
 pub fn check_writable(topic: &Topic) -> Result<(), Refusal> {
     let Some(mirror) = topic.mirror.as_ref().filter(|_| topic.is_mirror()) else { return Ok(()) };
     let (name, link) = (&topic.name, &mirror.link);
-    let text = format!("topic {name} is a read-only mirror until `jangbu link promote {link}`");
+    let text = format!(
+        "topic {name} is a read-only mirror; use the source of link {link}, unless you are moving here with `jangbu link promote {link}`"
+    );
     Err(Refusal::new(ResponseError::PolicyViolation, text))
 }
 
