@@ -135,7 +135,7 @@ fn a_peer_that_is_no_broker_is_recognised() {
     let output = jangbu(&["topic", "list", "--brokers", &address]);
     assert_ne!(output.status.code(), Some(0));
     let error = text(&output.stderr);
-    assert!(error.contains("length 1213486160 is outside"), "{error}");
+    assert!(error.contains("responds with HTTP"), "{error}");
     peer.join().unwrap();
 }
 
