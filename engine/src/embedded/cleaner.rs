@@ -33,8 +33,8 @@ const FAILURE_PAUSE: Duration = Duration::from_secs(15);
 
 #[derive(Debug, Default, Clone, Copy)]
 struct Tracked {
-    /// Its last complete pass.
-    pass: Option<Pass>,
+    /// When its last complete pass began.
+    passed_ms: Option<i64>,
     failed_at: Option<Instant>,
 }
 
@@ -128,7 +128,7 @@ impl Cleaner {
             let tracked =
                 *self.tracked.entry(id).or_insert(earlier.get(&id).copied().unwrap_or_default());
             if tracked.failed_at.is_none_or(|at| at.elapsed() >= FAILURE_PAUSE) {
-                match Job::if_due(&log, tracked.pass, shared) {
+                match Job::if_due(&log, tracked.passed_ms, shared) {
                     Ok(job) => self.due.extend(job),
                     Err(error) => self.fail(&log, &log.error(error)),
                 }
@@ -158,7 +158,8 @@ impl Cleaner {
         };
         let step = partition.clean(&rules).map_err(|error| job.log.error(error))?;
         if step.is_finished {
-            self.tracked.insert(partition.id(), Tracked { pass: Some(job.seen), failed_at: None });
+            let tracked = Tracked { passed_ms: Some(job.seen.now_ms), failed_at: None };
+            self.tracked.insert(partition.id(), tracked);
         }
         Ok((step.waited, step.is_finished))
     }
@@ -167,7 +168,7 @@ impl Cleaner {
 impl Job {
     fn if_due(
         log: &Arc<OpenLog>,
-        last: Option<Pass>,
+        last_ms: Option<i64>,
         shared: &Shared,
     ) -> crate::error::Result<Option<Self>> {
         let (options, seen) =
@@ -180,9 +181,7 @@ impl Job {
         let Pass { high_watermark: end, now_ms } = seen;
         let (until, dirt) = cleaning::dirt(&log.partition, end, options.compaction_lag_ms, now_ms)?;
         // What has expired by a clock that was ahead may not have expired yet.
-        let last = last.filter(|last| last.now_ms <= now_ms);
-        let (dirt, last_ms) =
-            (cleaning::without_held_tombstone(dirt, last, end), last.map(|it| it.now_ms));
+        let last_ms = last_ms.filter(|last_ms| *last_ms <= now_ms);
         // A superseded value is compacted away within two of these, which leaves its erasure the rest of the deadline.
         let lag_ms = millis(shared.options.get_erase_deadline() / 8);
         let is_within = |ms: u64| last_ms.is_some_and(|at| at.abs_diff(now_ms) < ms);

@@ -95,6 +95,8 @@ pub struct CleanStep {
     pub waited: Duration,
     /// Whether nothing is left to be cleaned by these rules.
     pub is_finished: bool,
+    /// The log's [`Cleanliness::next_horizon_ms`], if that is of its last record, which stays until another is committed.
+    pub held_horizon_ms: Option<i64>,
 }
 
 /// How clean a log is.
@@ -107,6 +109,7 @@ pub struct Cleanliness {
     /// Records of the compacted part that are superseded and not yet taken away, or may go later.
     pub marked: u64,
     /// When the first tombstone or marker of the compacted part may go, ms since the epoch; `i64::MAX` when there is none.
+    /// It is 0 until a pass has ended, so that an interrupted one stays due.
     pub next_horizon_ms: i64,
     /// Largest timestamp of the first batch behind the compacted part, ms; -1 when there is none.
     pub oldest_dirty_ms: i64,

@@ -110,7 +110,7 @@ pub(crate) struct CompactionRow {
     pub(crate) max_timestamp: i64,
     /// Marks on compacted records.
     pub(crate) marked: u64,
-    /// When the first tombstone of them may go, ms.
+    /// When the first of them may go, ms; 0 while a pass is unfinished.
     pub(crate) horizon: i64,
     /// Everything below this offset is staged; negative when it is not.
     pub(crate) staged: Offset,

@@ -22,6 +22,7 @@
 //!   nothing older of its key is left, or it is aborted. No aborted or undecided record ever enters the compacted part. For markers see `markers.rs`.
 //! - Base offset, last offset, epoch, producer, codec and the records that stay are as they were.
 //! - Every compacted record has its row, the newest of its key below the bound, or a mark.
+//! - From its first write until its sweep ends, a pass is due, also after a restart: the stored horizon is 0.
 //!
 //! Sources: Kafka's log compaction (documentation, "Log Compaction"), KIP-58, KIP-354.
 

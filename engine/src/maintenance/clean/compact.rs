@@ -49,6 +49,7 @@ impl PartitionLog {
         }
         let ahead = Ahead { log: self, view, rules, fates };
         let mut compacting = Compacting::new(self, view, rules);
+        compacting.compaction.horizon = 0;
         while compacting.compaction.compacted_end < view.until {
             let next = ahead
                 .next((compacting.compaction.compacted_end, start), compacting.bytes_left())?;

@@ -17,7 +17,7 @@ impl PartitionLog {
     /// Marks compacted records as superseded; `None` when the compaction state has changed meanwhile and nothing was marked.
     pub(super) fn spill(&self, view: &View, superseded: &[Offset]) -> Result<Option<CleanStep>> {
         let (pass_from, pass_until) = (view.compaction.passed(), view.until);
-        let mut compaction = CompactionRow { pass_from, pass_until, ..view.compaction };
+        let mut compaction = CompactionRow { pass_from, pass_until, horizon: 0, ..view.compaction };
         let mut step = Step::default();
         for offset in superseded.iter().filter(|offset| **offset >= view.log_start) {
             compaction.marked += 1;
@@ -25,6 +25,7 @@ impl PartitionLog {
         }
         let waited = step.publish(self, view.epoch, compaction, |state, compaction| {
             state.compaction.marked = compaction.marked;
+            state.compaction.horizon = compaction.horizon;
             state.compaction.pass_from = compaction.pass_from;
             state.compaction.pass_until = compaction.pass_until;
             state.sweep = Sweep::default();

@@ -287,10 +287,12 @@ impl Sweeping<'_> {
     fn end(mut self, next: Option<Offset>) -> Result<CleanStep> {
         self.done.is_finished = next.is_none();
         self.release_markers(next)?;
-        // The last record's horizon has passed, and must not hide another one.
-        if self.sweep.horizon == i64::MAX {
-            self.sweep.horizon = self.held_ms.unwrap_or(i64::MAX);
+        if self.view.floor() < self.compaction.pass_until {
+            self.sweep.horizon = 0;
         }
+        // The last record's horizon has passed, and must not hide another one.
+        self.done.held_horizon_ms = self.held_ms.filter(|_| self.sweep.horizon == i64::MAX);
+        self.sweep.horizon = self.done.held_horizon_ms.unwrap_or(self.sweep.horizon);
         let log = self.log;
         let mut sweep = Sweep::default();
         match next {

@@ -14,6 +14,7 @@ use crate::encoding::samples;
 use crate::ids::{Index, Offset, PartitionId, Term};
 use crate::log::logs::Engine;
 use crate::log::{PartitionLog, wait};
+use crate::maintenance::rules::cleaning::{Policy, is_due};
 use crate::options::{Options, RetentionClass};
 use crate::store::starts::Bounds;
 
@@ -197,6 +198,36 @@ fn records_for_which_others_are_marked_cannot_be_truncated() {
     log.truncate_after(Some(Index(1))).expect("it lies beyond the bound");
     clean(&log, 6000);
     assert_eq!(newest(&log), [Some(1); 10]);
+}
+
+#[test]
+fn a_pass_that_is_interrupted_after_any_write_stays_due() {
+    let policy = Policy {
+        min_cleanable_dirty_ratio: 1.0,
+        max_compaction_lag_ms: i64::MAX,
+        delete_retention_ms: 0,
+    };
+    let dir = tempfile::tempdir().expect("a directory");
+    let (mut engine, mut log, rules) = refreshed(dir.path());
+    let is_due =
+        |log: &PartitionLog| is_due(&log.cleanliness(rules.until).unwrap(), &policy, 0, None);
+    let (mut removed, mut restarts) = (0, 0);
+    loop {
+        let step = log.clean(&rules).unwrap();
+        removed += step.removed;
+        if step.is_finished {
+            break;
+        }
+        if step.written_bytes > 0 {
+            engine.close().expect("it closes");
+            (engine, log) = open(dir.path());
+            restarts += 1;
+        }
+        assert!(log.cleanliness(rules.until).unwrap().marked == 0 || is_due(&log));
+    }
+    assert!(restarts > 0);
+    assert_eq!(removed, 3000);
+    assert!(!is_due(&log));
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! When a compacted log is cleaned, and in which steps.
 //!
 //! As in Kafka's `LogCleanerManager`, it is due when its share of dirty bytes is above `min.cleanable.dirty.ratio`, or it holds a dirty
-//! record older than `max.compaction.lag.ms`. It is also due when its tombstones may go, which Kafka leaves until the next time.
+//! record older than `max.compaction.lag.ms`. It is also due when its tombstones may go, and after an interrupted pass.
 
 use std::time::Duration;
 
@@ -42,19 +42,6 @@ pub struct Policy {
 pub struct Pass {
     pub now_ms: i64,
     pub high_watermark: Offset,
-}
-
-/// Ignores an expired tombstone that survived the last pass: it is the log's last record, and another pass cannot remove it until
-/// more is committed.
-pub fn without_held_tombstone(
-    cleanliness: Cleanliness,
-    last: Option<Pass>,
-    high_watermark: Offset,
-) -> Cleanliness {
-    let is_held = last.is_some_and(|last| {
-        last.high_watermark == high_watermark && cleanliness.next_horizon_ms < last.now_ms
-    });
-    if is_held { Cleanliness { next_horizon_ms: i64::MAX, ..cleanliness } } else { cleanliness }
 }
 
 /// The share of bytes that are not compacted, 0 to 1.
@@ -161,18 +148,6 @@ mod tests {
         assert!(is_due(&ahead, &at_most, 5_000, None) && !is_due(&ahead, &settings(), 5_000, None));
         let no_time = Cleanliness { oldest_dirty_ms: -1, ..dirty(100, 1) };
         assert!(!is_due(&no_time, &at_most, 5_001, None), "a record without a time is not old");
-    }
-
-    #[test]
-    fn a_tombstone_at_the_end_causes_no_passes_until_more_is_committed() {
-        let horizon = |passed_ms, end| {
-            let last = Pass { now_ms: passed_ms, high_watermark: Offset(3) };
-            let cleanliness = Cleanliness { next_horizon_ms: 5_000, ..dirty(100, 0) };
-            without_held_tombstone(cleanliness, Some(last), Offset(end)).next_horizon_ms
-        };
-        assert_eq!(horizon(5_001, 3), i64::MAX);
-        assert_eq!(horizon(5_001, 4), 5_000);
-        assert_eq!(horizon(4_999, 3), 5_000, "it had not expired during the last pass");
     }
 
     #[test]

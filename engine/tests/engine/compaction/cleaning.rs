@@ -359,7 +359,7 @@ fn served(case: &Case, from: i64, bytes: usize) -> Vec<(i64, i32)> {
 }
 
 /// Cleans everything as the server does, keeping every batch as if each had its own producer.
-fn clean_keeping_all(case: &mut Case, keeps_last_record: bool) {
+fn clean_keeping_all(case: &mut Case, keeps_last_record: bool) -> Option<i64> {
     case.model.now_ms += 2 * RETENTION_MS;
     let (log, end) = (case.log(), case.log().state().end_offset.0);
     let rules = CleanRules { kept: (0..end).map(Offset).collect(), ..case.rules(end, false) };
@@ -367,7 +367,7 @@ fn clean_keeping_all(case: &mut Case, keeps_last_record: bool) {
         true => log.clean_keeping_last_record(&rules),
         false => log.clean(&rules),
     };
-    while !step().unwrap().is_finished {}
+    std::iter::repeat_with(|| step().unwrap()).find(|step| step.is_finished)?.held_horizon_ms
 }
 
 #[test]
@@ -410,12 +410,13 @@ fn a_tombstone_stays_while_it_is_the_last_record_and_others_expire() {
     assert_eq!(offsets(&case), [2, 3]);
     clean_keeping_all(&mut case, true);
     case.reopen();
-    clean_keeping_all(&mut case, true);
+    let held_ms = clean_keeping_all(&mut case, true);
     assert_eq!(offsets(&case), [3]);
     case.append(&[put(3)], 0, false);
     let horizon_ms = case.log().cleanliness(Offset(4)).unwrap().next_horizon_ms;
     assert!(horizon_ms < case.model.now_ms, "a pass is due");
-    clean_keeping_all(&mut case, true);
+    assert_eq!(held_ms, Some(horizon_ms));
+    assert_eq!(clean_keeping_all(&mut case, true), None);
     assert_eq!(offsets(&case), [4]);
     case.reopen();
 }

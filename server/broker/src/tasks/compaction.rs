@@ -78,8 +78,8 @@ struct Tracked {
     /// Below this offset, the records have been committed for the minimum lag that it is paired with.
     lagged: (i64, Offset),
     aging: Aging,
-    /// Its last complete pass.
-    pass: Option<Pass>,
+    /// A high watermark, and the horizon of the expired tombstone before it. No pass removes that until more is committed.
+    held: Option<(Offset, i64)>,
     /// Its current pass waits for disk space.
     is_paused: bool,
 }
@@ -310,8 +310,6 @@ async fn dirt(broker: &Broker, one: &Candidate, tracked: &mut Tracked) -> Result
     if is_full {
         tracked.uncleaned.roll_now(high_watermark);
     }
-    // What has expired by a clock that was ahead may not have expired yet.
-    tracked.pass.take_if(|pass| pass.now_ms > now_ms);
     let time = (&broker.engine.clock_history(), now_ms);
     let end = tracked.uncleaned.start(&partition, one.roll, high_watermark, time).await?;
     let end = if is_pressed(broker) { end } else { partition.holds.limit_cleaning(end) };
@@ -327,7 +325,9 @@ async fn dirt(broker: &Broker, one: &Candidate, tracked: &mut Tracked) -> Result
     {
         (until, cleanliness) = partition.dirt(tracked.lagged.1.min(end), 0, now_ms).await?;
     }
-    let cleanliness = cleaning::without_held_tombstone(cleanliness, tracked.pass, high_watermark);
+    if tracked.held == Some((high_watermark, cleanliness.next_horizon_ms)) {
+        cleanliness.next_horizon_ms = i64::MAX;
+    }
     let is_urgent = tracked.is_paused || (is_full && cleaning::may_free_space(&cleanliness));
     let (name, last_ms) = (one.name.clone(), broker.compaction.last_ms(partition.id()));
     Ok(Dirt { name, partition, settings, until, cleanliness, seen, last_ms, is_urgent })
@@ -369,7 +369,8 @@ async fn clean(broker: &Broker, dirt: &Dirt, tracking: &mut Tracking) -> Result<
         jangbu_log::debug!(partition = dirt.name, ?step, took = ?work.took(), "compaction step completed");
         let bytes = step.read_bytes + step.index_bytes + step.written_bytes;
         if step.is_finished {
-            tracking.entry(id).or_default().pass = Some(dirt.seen);
+            let held = step.held_horizon_ms.map(|ms| (dirt.seen.high_watermark, ms));
+            tracking.entry(id).or_default().held = held;
             work.throttle(bytes, || rate(broker)).await;
             return Ok(());
         }
