@@ -2,6 +2,7 @@
 //!
 //! A row that a table of latest rows has deleted is gone within the erasure time: a merge drops it after half of that,
 //! the snapshots that have it expire after another quarter, and a sweep follows within an eighth.
+//! A writer that comes too late for that schedule does all three at once.
 
 mod merge;
 mod sweep;
@@ -43,11 +44,12 @@ impl Maintenance {
             return Ok(());
         }
         let erasure_ms = if head.mode == Mode::Latest { policy.erasure_ms } else { i64::MAX };
+        let is_late = head.deletes.values().any(|it| it.since_ms <= now_ms() - erasure_ms / 4 * 3);
         let started = Instant::now();
         while merge::step(head, keys.as_deref_mut(), settings, now_ms() - erasure_ms / 2).await?
             && started.elapsed() < time
         {}
-        let keep_ms = millis(settings.keep_snapshots).min(erasure_ms / 4);
+        let keep_ms = if is_late { 0 } else { millis(settings.keep_snapshots).min(erasure_ms / 4) };
         let expired = sweep::expired(head.metadata(), now_ms() - keep_ms);
         let period_ms = SWEEP_MS.min(erasure_ms / 8).min(keep_ms);
         let is_due =

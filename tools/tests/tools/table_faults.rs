@@ -498,6 +498,23 @@ async fn memory_bounds_the_keys_and_retention_drops_days() {
 }
 
 #[tokio::test]
+async fn the_first_run_after_the_erasure_time_removes_a_deleted_row() {
+    let mut site = Site::start(Mode::Latest, "--config max.compaction.lag.ms=2000").await;
+    (site.settings.interval, site.settings.keep_snapshots) = (LIMIT, LIMIT);
+    for key in 0..20 {
+        site.send(&format!("k{key}"), Some("v"), 0).await;
+    }
+    site.sync("with all rows").await;
+    let first = Vec::from_iter(site.lake.names().into_iter().filter(|it| it.ends_with("parquet")));
+    site.send("k0", None, 0).await;
+    site.sync("with a tombstone").await;
+    // The erasure time itself.
+    tokio::time::sleep(Duration::from_secs(2)).await;
+    site.sync("after the erasure time").await;
+    assert!(first.iter().any(|name| !site.lake.names().contains(name)), "the row's file is gone");
+}
+
+#[tokio::test]
 async fn files_and_metadata_follow_the_size_of_a_long_history() {
     let commits = std::env::var("JANGBU_TABLE_COMMITS").map_or(80, |text| text.parse().unwrap());
     for mode in [Mode::Append, Mode::Latest] {
