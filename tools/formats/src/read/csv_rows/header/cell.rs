@@ -29,11 +29,18 @@ const NAMES: &str = "address amount code count date desc description email id na
     topic town username val value word year apellido ciudad nombre nom prénom ville nome cidade naam nachname ort \
     stadt vorname wert имя город 名前 名称 姓名 이름 주소";
 
+/// Those of them that are also surnames, in that spelling.
+const SURNAMES: [&[u8]; 8] =
+    [b"Brand", b"Day", b"Field", b"Key", b"Kind", b"Lang", b"Price", b"Street"];
+
 /// The words of a column's name; a longer cell is prose.
 const NAME_WORDS_MAX: usize = 3;
 
 /// Whether a cell is, or is built from, a usual name of a column: `E-mail`, `userId`, `Job Title`, but not `Mexico City`.
 pub(super) fn is_common_name(cell: &[u8]) -> bool {
+    if SURNAMES.contains(&cell) {
+        return false;
+    }
     let without_unit = cell.split(|byte| *byte == b'(').next().unwrap_or(cell).trim_ascii();
     let words: Vec<&[u8]> = without_unit
         .chunk_by(|a, b| {

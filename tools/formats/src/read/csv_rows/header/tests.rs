@@ -72,6 +72,8 @@ store,2024-01 / 7,120
 q1,q2,p99 / 1,2,3
 name,type / name,string
 first,last / Bob,Smith
+Key,Value / Color,Red
+Lamp,Price / Aria,12
 Full Name,Home Town / John Smith,New York
 event_type,actor / page_view,ada / add_item,bob
 service.name,level / api.gateway,info
@@ -119,6 +121,8 @@ alice,paris
 alice / bob
 a / b / c
 Alice,Paris / Bob,Rome
+Vincent,Price / Bela,Lugosi
+Doris,Day
 alice,Paris / Bob,Rome
 alice,F / bob,M
 a,x / b,y
@@ -168,11 +172,11 @@ fn a_first_row_of_names_is_the_header() {
 
 #[test]
 fn files_of_one_load_share_a_name_unless_both_clearly_have_a_header() {
-    let (named, bare) = ("id,n / 1,2", "Bob,Price / Cy,Jones");
+    let (named, bare) = ("id,n / 1,2", "Bob,Town / Cy,Jones");
     for (first, second, flags, is_read) in [
         (named, bare, &[][..], false),
         (bare, named, &[], false),
-        ("Al,Day / Jo,Kim", bare, &[], false),
+        ("Al,Month / Jo,Kim", bare, &[], false),
         ("shop,fare / x,7", "shop,fare", &[], true),
         (named, bare, &["--has-header"], true),
         (named, "N,remark / x,y", &[], true),
