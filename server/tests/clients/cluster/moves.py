@@ -232,12 +232,12 @@ class Moves:
         goes_on(self.writers)
 
     def level(self):
-        """The replica counts differ by at most one. Internal topics count too, as they do for the planner."""
-        topics = self.cluster.admin().list_topics(timeout=30).topics.values()
-        placed = [broker for topic in topics for it in topic.partitions.values() for broker in it.replicas]
-        held = {node.number: placed.count(node.number) for node in self.cluster.running()}
-        if max(held.values()) - min(held.values()) > 1:
-            raise Failed(f"after `jangbu cluster rebalance` the brokers hold {held}")
+        """Each topic is spread evenly. The totals need not be: for them, a replica over 1 MiB moves only if bytes gain too."""
+        for name, topic in self.cluster.admin().list_topics(timeout=30).topics.items():
+            placed = [broker for it in topic.partitions.values() for broker in it.replicas]
+            held = {node.number: placed.count(node.number) for node in self.cluster.running()}
+            if max(held.values()) - min(held.values()) > 1:
+                raise Failed(f"after `jangbu cluster rebalance` the brokers hold {held} of {name}")
         leads = {(t, p.id): (p.leader, p.replicas[0]) for t in self.everything() for p in self.cluster.partitions(t)}
         wrong = {place: who for place, who in leads.items() if who[0] != who[1]}
         if wrong:
