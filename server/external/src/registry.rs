@@ -30,7 +30,7 @@ const GRACE: Duration = Duration::from_millis(200);
 pub struct NotServed;
 
 /// A client for the registry at `urls`, or else for the one that the brokers of `client` serve. `None` only if they serve
-/// none.
+/// none. `flag` is how the user can give `urls`.
 ///
 /// # Errors
 /// If the URL or the credentials are invalid, the brokers are unreachable, or they advertise a registry that is unreachable
@@ -39,13 +39,16 @@ pub fn of_cluster<'a>(
     client: &'a Client,
     urls: Option<&'a str>,
     security: &'a Security,
+    flag: &'a str,
 ) -> BoxFuture<'a, anyhow::Result<Option<Registry>>> {
     Box::pin(async move {
         let urls = match urls {
             Some(urls) => with_schemes(urls, security.uses_tls()),
             None => match discover(client, &[], security).await {
                 Err(error) if error.is::<NotServed>() => return Ok(None),
-                urls => urls.context("cannot find the schema registry; specify its URL (--registry, or --source-registry and --target-registry of compare)")?,
+                urls => urls.with_context(|| {
+                    format!("cannot find the schema registry; specify its URL with {flag}")
+                })?,
             },
         };
         Ok(Some(Registry::with_security(RegistryConfig::for_urls(&urls), security.clone())?))

@@ -137,7 +137,9 @@ impl Rows {
             // Any binary value can begin like a frame. Columns show that the table was written with a registry.
             Ok(None) if self.layout.values.fields().is_empty() => {
                 key = Ok(None);
-                value = Err(format!("if it has a schema, that needs a registry: {NO_REGISTRY}"));
+                value = Err(format!(
+                    "the value starts with a schema id, but there is no schema registry: {NO_REGISTRY}"
+                ));
             }
             absent => {
                 let Received { topic, partition, offset, .. } = received;

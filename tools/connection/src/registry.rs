@@ -63,11 +63,12 @@ pub fn of_compared<'a>(
     security: &'a Security,
 ) -> BoxFuture<'a, anyhow::Result<Option<Registry>>> {
     Box::pin(async move {
+        let flag = "--source-registry or --target-registry";
         let Some(named) = clusters::compared_registry(name, config, given)? else {
-            return of_cluster(client, None, security).await;
+            return of_cluster(client, None, security, flag).await;
         };
         let (urls, security) = lend(named, Some(client)).await?;
-        of_cluster(client, Some(&urls), &security).await
+        of_cluster(client, Some(&urls), &security, flag).await
     })
 }
 

@@ -257,8 +257,8 @@ impl Source for Cluster {
         if let Some(registry) = &*known {
             return Ok(registry.clone());
         }
-        let found = registry::of_cluster(&self.client, urls, security).await.map_err(chain)?;
-        Ok(known.insert(found).clone())
+        let found = registry::of_cluster(&self.client, urls, security, "--registry").await;
+        Ok(known.insert(found.map_err(chain)?).clone())
     }
 
     async fn find_registry(&self) -> Result<Option<Registry>> {

@@ -162,7 +162,7 @@ impl Group {
             Some(Err(reason)) => format!("; NOT restored: {}", output::visible(reason)),
         };
         let (kind, relation) = match is_queue {
-            true => ("queue", "had no unfinished or parked record before"),
+            true => ("queue", "had finished all records before"),
             false => ("group", "was at"),
         };
         let (name, shown) = (output::visible(name), shown.join(" "));
@@ -207,9 +207,6 @@ mod tests {
             Group { name: "g".into(), is_queue, offsets: [(0, 1)].into(), outcome: None }.line()
         };
         assert_eq!(line(false), "group g was at partition:offset 0:1");
-        assert_eq!(
-            line(true),
-            "queue g had no unfinished or parked record before partition:offset 0:1"
-        );
+        assert_eq!(line(true), "queue g had finished all records before partition:offset 0:1");
     }
 }
