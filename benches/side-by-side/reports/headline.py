@@ -170,6 +170,8 @@ def compared(found: Figures, line: Line, metric: Metric, other: str) -> str:
 
 
 def table(lines: Sequence[Line], found: Figures, rounds: int) -> str:
+    """The lines that have been measured."""
+    lines = [line for line in lines if (line.suite, line.load) in found]
     results = [(line, metric, values(found, line, metric)) for line in lines for metric in line.metrics]
     sides = [side for side in NAMES if any(side in by_side for _, _, by_side in results)]
     if not sides:

@@ -20,8 +20,8 @@ MARKED = re.compile(r"(<!-- bench:([\w-]+) -->)(\n?).*?(<!-- end of \2 -->)", re
 
 
 def fill(page, texts):
-    """The page with `texts` between its markers. What has no marker is an error: it would get lost."""
-    missing = [name for name in texts if f"<!-- bench:{name} -->" not in page]
+    """The page with `texts` between its markers. Results without a marker are an error: they would get lost."""
+    missing = [name for name, text in texts.items() if text != headline.NOT_MEASURED and f"<!-- bench:{name} -->" not in page]
     unknown = [name for _, name, _, _ in MARKED.findall(page) if name not in texts]
     if missing or unknown:
         raise ValueError(f"missing markers: {missing or 'none'}; unknown markers: {unknown or 'none'}")

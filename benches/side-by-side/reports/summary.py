@@ -57,13 +57,13 @@ def pairings(found: Figures, rounds: int) -> str:
             comparison(by_side, "kafka", metric) if runs.get("kafka") == runs.get("jangbu") else "",
         ]
 
-    rows = [
-        ["" if at else pairing.title, title, *cells(pairing, load, RATE), *cells(pairing, load, cpu_metric(load))]
-        for pairing in PAIRINGS
-        for at, (title, load) in enumerate(WORKLOADS.items())
-    ]
+    rows, sources = [], []
+    for pairing in PAIRINGS:
+        measured = [(title, load) for title, load in WORKLOADS.items() if paired(found, pairing, load, RATE)]
+        for at, (title, load) in enumerate(measured):
+            rows.append(["" if at else pairing.title, title, *cells(pairing, load, RATE), *cells(pairing, load, cpu_metric(load))])
+            sources.append(paired(found, pairing, load, SOURCE))
     columns = ["Kafka, MB/s", "jangbu, MB/s", "Ratio", "Kafka, CPU µs/record", "jangbu, CPU µs/record", "Ratio"]
-    sources = [paired(found, pairing, load, SOURCE) for pairing in PAIRINGS for load in WORKLOADS.values()]
     return sourced(["Pairing", "Workload"], columns, rows, sources)
 
 

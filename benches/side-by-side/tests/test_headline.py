@@ -43,12 +43,12 @@ class Headline(unittest.TestCase):
         for text in (">2.12<", ">0.05<", ">kafka-fsync<"):
             self.assertIn(text, summary.chart(found))
 
-    def test_missing_rounds_and_workloads_stay_visible(self):
+    def test_missing_rounds_stay_visible_and_other_workloads_are_left_out(self):
         table = headline.table(
             [headline.PRODUCE, headline.REPLAY], result("json-1k", "mb_per_s", "traffic", jangbu=5), 3
         )
         self.assertEqual(row(table, "Produce, 1 kB"), ["MB/s", "5, 1 of 3 rounds"])
-        self.assertEqual(row(table, "Three consumers"), ["MB/s", "-"])
+        self.assertNotIn("Three consumers", table)
 
     def test_a_pairing_takes_each_broker_with_its_own_compression(self):
         found = result("plain-json-16k", "mb_per_s", "pairings", jangbu=9, kafka=4, kafka_fsync=1)

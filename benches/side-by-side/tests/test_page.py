@@ -138,6 +138,9 @@ class Page(unittest.TestCase):
         with self.assertRaisesRegex(ValueError, "b"):
             page.fill(self.PAGE, {"a": ""})
 
+    def test_a_table_without_results_needs_no_marker(self):
+        self.assertNotIn("Not measured", page.fill(self.PAGE, {"a": "", "b": "", "c": tables.NOT_MEASURED}))
+
     def test_publishing_fills_the_page_and_the_readme_and_can_be_repeated_from_the_kept_results(self):
         rows = [*ROWS, *(row("keyed", side, "capacity", mb_per_s=v) for side in ("baseline", "jangbu") for v in (7, 8, 9))]
         with tempfile.TemporaryDirectory() as folder:
