@@ -61,7 +61,14 @@ def pairings(found: Figures, rounds: int) -> str:
     for pairing in PAIRINGS:
         measured = [(title, load) for title, load in WORKLOADS.items() if paired(found, pairing, load, RATE)]
         for at, (title, load) in enumerate(measured):
-            rows.append(["" if at else pairing.title, title, *cells(pairing, load, RATE), *cells(pairing, load, cpu_metric(load))])
+            rows.append(
+                [
+                    "" if at else pairing.title,
+                    title,
+                    *cells(pairing, load, RATE),
+                    *cells(pairing, load, cpu_metric(load)),
+                ]
+            )
             sources.append(paired(found, pairing, load, SOURCE))
     columns = ["Kafka, MB/s", "jangbu, MB/s", "Ratio", "Kafka, CPU µs/record", "jangbu, CPU µs/record", "Ratio"]
     return sourced(["Pairing", "Workload"], columns, rows, sources)
