@@ -1,16 +1,17 @@
-"""Tests of the step runner and of the linters' file selection, with quick fake steps."""
+"""Tests of the step runner, with quick fake steps, and of the selection of Rust tests and of the linters' files."""
 
 import contextlib
 import io
 import os
 import pathlib
+import subprocess
 import sys
 import tempfile
 import unittest
 from unittest import mock
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent.parent))
-from checks import linters, runner  # noqa: E402
+from checks import linters, plan, runner, rust  # noqa: E402
 from checks.__main__ import select  # noqa: E402
 
 
@@ -98,6 +99,20 @@ class RunnerTest(InTemporaryDirectory):
     def test_selecting_a_step_selects_what_it_needs(self):
         steps = [step("a", ""), step("b", "", needs=["a"]), step("c", ""), step("d", "", needs=["b"])]
         self.assertEqual([each.name for each in select(steps, "d")], ["a", "b", "d"])
+
+
+class SharedBuildTest(unittest.TestCase):
+    def features(self, *selection):
+        command = ["cargo", "tree", "--locked", "--prefix=none", "--format={p} {f}", *selection]
+        output = subprocess.check_output(command, cwd=rust.ROOT, text=True)
+        return {line.removesuffix(" (*)") for line in output.splitlines()}
+
+    def test_selecting_tests_changes_the_features_of_no_crate(self):
+        workspace = self.features("--workspace")
+        for selection in [[rust.ALL_FEATURES], plan.folders(is_core=True), plan.folders(is_core=False)]:
+            packages = [option for option in selection if option.startswith("--package=")]
+            hint = "these compile twice; turn their other features on in the dev-dependencies of tools/Cargo.toml"
+            self.assertEqual(self.features(*packages) - workspace, set(), hint)
 
 
 class LintersTest(InTemporaryDirectory):
