@@ -1,4 +1,4 @@
-//! The hooks of the cluster simulation in `server/simulation`. Not a stable API.
+//! The hooks of the cluster simulation in `server/simulation`, and of tests. Not a stable API.
 
 use std::collections::BTreeSet;
 
@@ -57,6 +57,12 @@ pub fn replicas(node: &Node) -> Vec<ReplicaState> {
     }
     states.sort_by(|a, b| a.partition.cmp(&b.partition));
     states
+}
+
+/// Whether the metadata on `node` names a leader of `log`.
+#[must_use]
+pub fn has_reported_leader(node: &Node, log: u32) -> bool {
+    node.broker.controller.image().leader(PartitionId(log)).is_some()
 }
 
 /// The bytes of appends that `node` holds for `peer`.

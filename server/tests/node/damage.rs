@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use jangbu_engine::rules::succession::UNREPORTED_TERMS;
 use jangbu_engine::{EntryKind, Index, NewEntry};
+use jangbu_server::simulation::has_reported_leader;
 use jangbu_server::{Config, Node};
 use kafka_protocol::messages::BrokerId;
 use kafka_protocol::messages::create_topics_request::CreatableReplicaAssignment;
@@ -177,6 +178,8 @@ async fn a_repaired_sole_replica_leads_above_the_epochs_that_it_may_not_have_rep
     let node = start(dir.path()).await;
     create(&node, topic("t", 1, 1)).await;
     produce(std::slice::from_ref(&node), "t", "before").await;
+    // Without any report, a partition that has lost its log looks like a new one.
+    until("the first report", async || has_reported_leader(&node, 1).then_some(())).await;
     node.shutdown().await;
     let last_term = || offline(dir.path(), 1, |_, log| log.state().last.unwrap().term.0);
     let before = last_term();
