@@ -78,10 +78,10 @@ docs: ## Build the API documentation and check links and module headers
 reference: ## Regenerate docs/reference/generated from the code
 	@scripts/test reference
 
-bench-headline: build ## Measure capacity and the README's figures against Kafka with and without fsync, in about 40 minutes
+bench-headline: build ## Measure the workloads of docs/benchmarks.md against Kafka with and without fsync, in about 40 minutes
 	@$(BENCH) suites --headline $(OPTIONS)
 
-bench-short: build ## Measure the workloads of docs/benchmarks.md against Kafka with and without fsync; takes over an hour
+bench-short: build ## Measure more batch sizes, latency, racks and idle partitions too; takes over an hour
 	@$(BENCH) suites $(OPTIONS)
 
 bench-common: build ## Measure default clients, a backlog and the retention limit against Kafka with and without fsync; takes over an hour
