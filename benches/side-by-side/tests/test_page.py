@@ -148,6 +148,8 @@ class Page(unittest.TestCase):
             for name in names:
                 (root / name).parent.mkdir(exist_ok=True)
                 shutil.copy(ROOT / name, root / name)
+            with (root / page.RESULTS).open("a") as results:
+                results.write("<!-- bench:throughput -->\n<!-- end of throughput -->\n")
             page.publish(rows, root)
             first = [(root / name).read_text() for name in names]
             for text, figure in zip(first, ("| 8 MB/s |", "| 8 (7-9) |")):
